@@ -173,13 +173,24 @@ test('a job shows its log as it grows, and is stopped', async ({ page, sample: {
   });
   await open(page, office, `/jobs/${id}`);
   await office.api('POST', `/mesh/jobs/${id}/report`, {
-    log: ['copied web:1'],
+    log: ['copied web:1', '`portolan gc --now` frees deleted ones at once'],
     progress: { done: 1, total: 4, unit: 'images' },
   });
-  await expect(page.getByRole('group', { name: 'Log' })).toContainText('copied web:1');
+  await expect(page.getByRole('group', { name: 'Log' })).toContainText(/copied web:1.*“Free space at once” frees/s);
   await expect(page.getByText('1 of 4 images')).toBeVisible();
   await page.getByRole('button', { name: 'Stop' }).click();
   await expect(page.getByText(/^Stopp(ing|ed)$/)).toBeVisible();
+
+  const failing = await office.api('POST', '/mesh/jobs', {
+    kind: 'import',
+    external: true,
+    parameters: { source: 'http://127.0.0.1:2' },
+  });
+  await office.api('POST', `/mesh/jobs/${failing.id}/report`, {
+    outcome: { failed: 'a blob is missing: run `portolan scrub`' },
+  });
+  await open(page, office, `/jobs/${failing.id}`);
+  await expect(page.getByText('a blob is missing: run the job “scrub” under “Jobs”', { exact: true })).toBeVisible();
 });
 
 test('an upstream is added at a shop with its login, used, changed and deleted', async ({

@@ -4,7 +4,7 @@
   import { messageOf } from '@/frame/feedback.svelte';
   import { duration } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Badge, Card, Load, Status } from '@/parts';
+  import { Badge, Card, Load, Prose, Status } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
   import { projectPath } from '../projects/project';
@@ -36,7 +36,7 @@
             {#each platforms as { platform, offline } (platform)}
               <div>
                 <Status tone={offline.digest ? 'good' : 'warning'} wraps>
-                  {offline.digest ? t.pullWorks(platform) : t.pullFails(platform, offline.reason ?? '')}
+                  <Prose text={offline.digest ? t.pullWorks(platform) : t.pullFails(platform, offline.reason ?? '')} />
                 </Status>
               </div>
             {/each}

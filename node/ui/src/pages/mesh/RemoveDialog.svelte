@@ -6,7 +6,7 @@
   import { notify } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Check, Dialog, Field, Form, Meter, Notice } from '@/parts';
+  import { Check, Dialog, Field, Form, Meter, Notice, Prose } from '@/parts';
   import t from '@text/copies';
   import common from '@text/frame';
   import mesh from '@text/mesh';
@@ -70,7 +70,7 @@
     <div class="stack tight" role="status">
       {#if !found}
         {#if check.error}
-          <Notice tone="error">{check.error.message}</Notice>
+          <Notice tone="error"><Prose text={check.error.message} /></Notice>
         {:else}
           <p class="muted">{t.checking}</p>
         {/if}
@@ -89,15 +89,15 @@
         {#each found.images.slice(0, SHOWN) as { image, bytes: size, problem }, index (index)}
           <li>
             {image} <span class="muted nowrap">{bytes(size)}</span>
-            {#if problem}<div class="muted small">{problem}</div>{/if}
+            {#if problem}<div class="muted small"><Prose text={problem} /></div>{/if}
           </li>
         {/each}
         {#if found.total > SHOWN}<li class="muted">{t.andMore(found.total - SHOWN)}</li>{/if}
       </ul>
       {#if found.offline.length}<p class="muted">{t.offline(found.offline)}</p>{/if}
     {/if}
-    {#if found?.obstacle}<Notice tone="error">{found.obstacle}</Notice>{/if}
-    {#each found?.dependents ?? [] as text (text)}<Notice tone="warning">{text}</Notice>{/each}
+    {#if found?.obstacle}<Notice tone="error"><Prose text={found.obstacle} /></Notice>{/if}
+    {#each found?.dependents ?? [] as text (text)}<Notice tone="warning"><Prose {text} /></Notice>{/each}
     {#if progress?.total}
       <Meter
         value={progress.done}

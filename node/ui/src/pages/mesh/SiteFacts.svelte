@@ -7,7 +7,7 @@
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Badge, Card, Copy, Load, Meter, Status, Time } from '@/parts';
+  import { Badge, Card, Copy, Load, Meter, Prose, Status, Time } from '@/parts';
   import common from '@text/frame';
   import inUse from '@text/inUse';
   import t from '@text/mesh';
@@ -88,7 +88,7 @@
       {/if}
       {#if healthOf(site).error}
         <dt>{t.lastError}</dt>
-        <dd>{healthOf(site).error}</dd>
+        <dd><Prose text={healthOf(site).error ?? ''} /></dd>
       {/if}
       <dt>{t.replication}</dt>
       <dd><SiteReplication {site} /></dd>

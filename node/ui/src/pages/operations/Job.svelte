@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
+  import { withPlaces } from '@/frame/fields';
   import { clockTime } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { address, go } from '@/frame/router.svelte';
@@ -60,7 +61,7 @@
         <Load from={log}>
           {#snippet children({ lines })}
             {#if lines.length}
-              <Code label={t.log} text={lines.map(({ at, text }) => `${clockTime(at)}  ${text}`).join('\n')} />
+              <Code label={t.log} text={lines.map(({ at, text }) => `${clockTime(at)}  ${withPlaces(text)}`).join('\n')} />
             {:else}<p class="muted">{t.emptyLog}</p>{/if}
           {/snippet}
         </Load>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Api } from '@/api/client';
   import { bytes, count } from '@/frame/format';
-  import { Meter, Status } from '@/parts';
+  import { Meter, Prose, Status } from '@/parts';
   import t from '@text/operations';
 
   let { job }: { job: Api['JobInfo'] } = $props();
@@ -29,4 +29,4 @@
     />
   </div>
 {/if}
-{#if job.error}<div class="muted small">{job.error}</div>{/if}
+{#if job.error}<div class="muted small"><Prose text={job.error} /></div>{/if}

@@ -4,7 +4,7 @@
   import { attempt } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Badge, Card, Command, Notice, Status, Table, Time } from '@/parts';
+  import { Badge, Card, Command, Notice, Prose, Status, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
   import JobDialog from './JobDialog.svelte';
@@ -111,7 +111,7 @@
       <td><Time at={ended} otherwise={notRun ?? t.notRun} /></td>
       <td>
         {#if outcome}<Status tone={outcome[0] ? 'good' : 'error'} wraps>
-            {outcome[1]}
+            <Prose text={outcome[1]} />
           </Status>{:else}{common.none}{/if}
         {#if earlier}<div class="muted small"><Time at={earlier.ended} />: {earlier.text}</div>{/if}
       </td>

@@ -5,7 +5,7 @@
   import { resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Card, Empty, Load, Notice, Status, Table } from '@/parts';
+  import { Card, Empty, Load, Notice, Prose, Status, Table } from '@/parts';
   import type { Tone } from '@/parts/types';
   import common from '@text/frame';
   import t from '@text/webhooks';
@@ -50,7 +50,7 @@
 {#if tested}
   <div role="alert">
     <Notice tone={tested.delivered ? 'good' : 'error'}>
-      {(tested.delivered ? t.delivered : t.undelivered)(tested.name, tested.message)}
+      <Prose text={(tested.delivered ? t.delivered : t.undelivered)(tested.name, tested.message)} />
     </Notice>
   </div>
 {/if}
@@ -79,7 +79,7 @@
             <td class="wide">
               <Status tone={tones[delivery.state] ?? 'neutral'}>{t.states[delivery.state]}</Status>
               {#if delivery.pending}<div>{t.waiting(delivery.pending)}</div>{/if}
-              <div class="muted">{delivery.message}</div>
+              <div class="muted"><Prose text={delivery.message} /></div>
             </td>
             <td class="end">
               <div class="row">

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { attempt } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
-  import { Card, Load, Notice, Time } from '@/parts';
+  import { Card, Load, Notice, Prose, Time } from '@/parts';
   import words from '@text/security';
   import type { Place } from '../images/image';
   import { watchUsage } from '../mesh/inUse/usage';
@@ -48,7 +48,7 @@
         {#if scan?.status && scan.status !== 'Success'}
           <Notice tone={TONES[scan.status]}>
             {t.phaseTexts[scan.status]}
-            {scan.error}
+            <Prose text={scan.error ?? ''} />
             {#if Date.parse(scan.retry_time ?? '') > 0}
               <span class="muted">{t.retry} <Time at={scan.retry_time} /></span>
             {/if}
