@@ -15,6 +15,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await page.getByRole('button', { name: 'Run now: Scrub' }).click();
   await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();
   await expect(page.getByText(/^Checked \d+ blobs \(1\.\d MiB\)\. Found no new damage\.$/)).toBeVisible();
+  await expect(page.getByRole('group', { name: 'Log' })).toContainText(/blobs read: \d+ \(1\.\d MiB\)/);
   expect(await sample.shop.api('GET', '/mesh/jobs?kind=scrub')).toContainEqual(
     expect.objectContaining({ started_by: 'admin' }),
   );

@@ -45,15 +45,17 @@ pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option
     let until = waiting.until.map(|until| format!(" until {}", api_types::time(until))).unwrap_or_default();
     let leased = (waiting.blobs > 0).then(|| {
         format!(
-            "{} unused blobs ({} bytes) are kept{until}, because a push may still name them: `portolan gc --now` frees \
+            "{} unused blobs ({}) are kept{until}, because a push may still name them: `portolan gc --now` frees \
              deleted ones at once",
-            waiting.blobs, waiting.bytes
+            waiting.blobs,
+            size(waiting.bytes)
         )
     });
     let on_hold = (held.manifests > 0).then(|| {
         format!(
-            "{} deleted manifests ({} bytes) are in the recycle bin: `portolan recycle-bin empty` removes them",
-            held.manifests, held.bytes
+            "{} deleted manifests ({}) are in the recycle bin: `portolan recycle-bin empty` removes them",
+            held.manifests,
+            size(held.bytes)
         )
     });
     [leased, on_hold].into_iter().flatten().reduce(|one, other| format!("{one}; {other}"))
@@ -98,7 +100,10 @@ impl JobKind for GcJob {
                 self.untagged_after.map(|age| UntaggedFilter { older_than: age.0, project: self.project.clone() });
             let report = lifecycle.count_garbage(untagged, &job.act(), &|| job.should_stop()).await?;
             let GcReport { untagged, freed, freed_bytes, .. } = report;
-            job.log(format!("dry run: {untagged} untagged manifests and {freed} blobs ({freed_bytes} bytes) would go"));
+            job.log(format!(
+                "dry run: {untagged} untagged manifests and {freed} blobs ({}) would go",
+                size(freed_bytes)
+            ));
             return Ok(GcReport { dry_run: true, ..report });
         }
         let untagged = match self.untagged_after {
@@ -126,7 +131,8 @@ impl JobKind for GcJob {
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged = untagged.deleted, "gc");
         job.log(format!(
-            "blobs moved to the trash: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"
+            "blobs moved to the trash: {freed} ({}), removed from the trash: {trash_removed}",
+            size(freed_bytes)
         ));
         if report.released > 0 {
             job.log(format!("manifests removed from the recycle bin: {}", report.released));

@@ -40,8 +40,10 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
         };
         let report = lifecycle.store.move_blobs(Self::TO, &progress).await?;
         job.log(format!(
-            "blobs moved: {} ({} bytes), damaged or missing: {}",
-            report.blobs, report.bytes, report.damaged
+            "blobs moved: {} ({}), damaged or missing: {}",
+            report.blobs,
+            size(report.bytes),
+            report.damaged
         ));
         Ok(report)
     }

@@ -55,7 +55,7 @@ impl JobKind for ScrubJob {
         };
         let ScrubReport { blobs, bytes, quarantined, missing, still_damaged, complete, .. } = report;
         job.progress(blobs, (!complete).then_some(total), "blobs");
-        job.log(format!("blobs read: {blobs} ({bytes} bytes), damaged: {quarantined}, missing: {missing}"));
+        job.log(format!("blobs read: {blobs} ({}), damaged: {quarantined}, missing: {missing}", size(bytes)));
         if still_damaged > 0 {
             job.log(format!("found damaged or missing earlier, and not yet replaced: {still_damaged}"));
         }

@@ -67,7 +67,7 @@ impl JobKind for PrefetchJob {
             placement.prefetch_image(&repository, reference, self.paced, job).await?.ok_or(PrefetchError::NoImage)?;
         let Prefetched { blobs, bytes, here, .. } = fetched;
         job.progress(blobs + here, None, "blobs");
-        job.log(format!("blobs fetched: {blobs} ({bytes} bytes), already here: {here}"));
+        job.log(format!("blobs fetched: {blobs} ({}), already here: {here}", size(bytes)));
         Ok(fetched)
     }
 

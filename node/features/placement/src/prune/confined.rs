@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::workers::report;
 use content::ArtifactError;
+use jobs::words::size;
 use jobs::{JobField, JobHandle, JobKind, JobRules, Removes};
 use model::ProjectEntry;
 use projects::CopyDemand;
@@ -84,7 +85,7 @@ impl JobKind for RelocateJob {
         report("moved layers can't be deleted from the trash", placement.store.purge_pruned().await);
         let left = placement.count_confined().await?;
         if left.bytes > 0 {
-            job.log(format!("{} bytes are still here: see above, and run the job again", left.bytes));
+            job.log(format!("{} are still here: see above, and run the job again", size(left.bytes)));
         }
         *placement.confined.lock() = left;
         Ok(tally)

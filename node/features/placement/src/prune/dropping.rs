@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::typed_size::rounded_size;
 use content::PlacementView;
 use jobs::JobHandle;
 use mesh::member::CandidateGround;
@@ -134,7 +135,7 @@ impl Placement {
                 let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
                 (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
                 job.inspect(|job| job.progress(tally.pruned, None, "manifests"));
-                log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
+                log(format!("{name}@{manifest} pruned: {}, kept at {sites}", rounded_size(bytes)));
             }
         }
         Ok(())

@@ -242,8 +242,8 @@ impl<'a> Run<'a> {
                 self.failures.remove(&item);
                 if bytes > 0 {
                     self.done.images += 1;
-                    self.job.log(format!("{image}: complete, {bytes} bytes fetched"));
-                    self.record(&claim, "Success", &format!("{bytes} bytes fetched"));
+                    self.job.log(format!("{image}: complete, {} fetched", size(bytes)));
+                    self.record(&claim, "Success", &format!("{} fetched", size(bytes)));
                 }
             }
             Outcome::Failed(State::NoPlatform, warning) if !claim.is_retry => {
@@ -256,7 +256,7 @@ impl<'a> Run<'a> {
                 self.failures.insert(item, format!("{image}: {error}"));
             }
             Outcome::Paused | Outcome::DiskFull if bytes > 0 => {
-                self.job.log(format!("{image}: paused after {bytes} bytes"))
+                self.job.log(format!("{image}: paused after {}", size(bytes)))
             }
             Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull => {}
         }
