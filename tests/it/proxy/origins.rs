@@ -43,7 +43,7 @@ fn a_site_tells_where_each_part_came_from_and_why() {
     let came = transfer(&shop.node, &digest_of(&sbom));
     assert_eq!((&came["image"], &came["size"]), (&json!("library/app:1"), &json!(sbom.len())), "{came}");
     assert_eq!(came["tried"][0]["source"], hub_name);
-    assert_eq!(came["tried"][0]["outcome"], format!("sent {} bytes", sbom.len()));
+    assert_eq!(came["tried"][0]["outcome"], format!("sent {}", base::typed_size::rounded_size(sbom.len() as u64)));
     let reasons = ["The image was pushed there.", "It announced that it holds the image."];
     assert!(reasons.contains(&came["origin"]["reason"].as_str().unwrap()), "{came}");
     for (web, name) in [(shop.node.admin(), &hub_name), (shop.web(), &Value::Null)] {

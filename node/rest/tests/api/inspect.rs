@@ -270,7 +270,8 @@ async fn transfers_tell_which_upstreams_were_asked_and_end_with_their_project() 
     let blob = &found[2];
     assert_eq!((&blob["image"], &blob["origin"]["name"]), (&json!("both/open/app:v1"), &json!("there")));
     assert_eq!(column(&blob["tried"], "source"), json!(["near", "there"]));
-    assert_eq!(column(&blob["tried"], "outcome"), json!(["does not have it", format!("sent {} bytes", blob["size"])]));
+    let size = base::typed_size::rounded_size(blob["size"].as_u64().unwrap());
+    assert_eq!(column(&blob["tried"], "outcome"), json!(["does not have it", format!("sent {size}")]));
     assert_eq!(edge.transfers(&format!("digest={digest}")).await, json!(found.as_array().unwrap()[1..]));
     assert_eq!(edge.transfers("repository=hub/open/app").await, json!([]));
     assert_eq!(edge.looked_at("/mesh/node/transfers?limit=3").await["more"], true);

@@ -185,7 +185,10 @@ impl Table {
         assert!(suspicions.iter().all(is_just), "{case}: {suspicions:#?}");
         assert!(fault != Fault::Lies || !suspicions.is_empty(), "{case}: the lie went unnoticed: {transfers:#}");
 
-        let has_sent = |tried: &&Value| tried["outcome"].as_str().unwrap().contains(" bytes");
+        let has_sent = |tried: &&Value| {
+            let outcome = tried["outcome"].as_str().unwrap();
+            outcome.starts_with("sent ") || outcome.starts_with("has sent ")
+        };
         let senders = transfers[0]["tried"].as_array().unwrap().iter().filter(has_sent);
         let (before, after): (Vec<_>, Vec<_>) = senders.partition(|tried| tried["source"] == guilty);
         !after.is_empty() && (offset == 0 || !before.is_empty())
