@@ -91,7 +91,7 @@ test('a canary is promoted and rolled back, and the page agrees with what shops 
   await tryAtFirstShop('v4', 'v2');
   await press(page, 'Roll back');
   await page.getByRole('button', { name: /^Roll the whole tag back to v1 .*The canary goes on/ }).click();
-  await agree(page, 'from v2 to v1', 'Cancel');
+  await agree(page, /from v2 to v1.*To end it, press “End” under “Overrides”\./s, 'Cancel');
   await press(page, 'Roll back');
   await page.getByRole('button', { name: /^End the canary of v4 at wave=1 Only those sites/ }).click();
   await agree(page, 'from v4 to v2', 'End');
