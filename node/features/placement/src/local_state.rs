@@ -22,6 +22,10 @@ impl LocalState for Placement {
         Box::pin(self.catch_up())
     }
 
+    fn await_routine_comparison(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.catch_up_routinely())
+    }
+
     fn bases(&self, sites: &[NodeKey]) -> BTreeMap<(NodeKey, PolicyKey), u64> {
         self.policy_bases(sites)
     }

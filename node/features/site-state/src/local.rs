@@ -51,6 +51,9 @@ pub trait LocalState: std::fmt::Debug + Send + Sync {
     /// Waits until the progress on policies reflects all earlier commits. Returns `false` on timeout.
     fn await_comparison(&self) -> BoxFuture<'_, bool>;
 
+    /// The same without bringing the comparison forward, so that the reports of many sites share one.
+    fn await_routine_comparison(&self) -> BoxFuture<'_, bool>;
+
     /// The fingerprint of each policy that each of these sites has if it is in sync with this one.
     fn bases(&self, sites: &[NodeKey]) -> BTreeMap<(NodeKey, PolicyKey), u64>;
 

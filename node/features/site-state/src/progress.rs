@@ -304,7 +304,7 @@ impl SiteStates {
         reports: Vec<(u64, PolicyKey, PolicyReport)>,
     ) -> Vec<u64> {
         let received = self.clock.now();
-        if reports.is_empty() || !self.local.await_comparison().await {
+        if reports.is_empty() || !self.local.await_routine_comparison().await {
             return Vec::new();
         }
         let rules = self.model.placement_rules();

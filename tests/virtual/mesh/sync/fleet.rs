@@ -105,6 +105,28 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
 }
 
 #[virtual_fleet::test]
+fn rollouts_in_a_row_do_not_wait_for_the_pause_between_comparisons() {
+    let hub = TestNode::with(setup(None));
+    let web = hub.admin();
+    image(&web, APP, "v1", MIB);
+    let ask = || {
+        web.get("/api/v2.0/mesh/projects/library/rollout?image=library/app:v1").expect(200);
+    };
+    let milliseconds_of_twenty = || {
+        ask();
+        let began = virtual_fleet::elapsed();
+        for _ in 0..20 {
+            ask();
+        }
+        virtual_fleet::elapsed().saturating_sub(began).as_millis()
+    };
+    let without_policy = milliseconds_of_twenty();
+    run(&hub, "replication policy create releases --tag prod");
+    let with_policy = milliseconds_of_twenty();
+    assert!(with_policy < without_policy + 500, "{with_policy} ms with a policy, {without_policy} ms without");
+}
+
+#[virtual_fleet::test]
 fn an_image_that_arrives_after_a_report_is_not_covered_by_it() {
     let [mut hub, mut near, mut far] = fleet();
     run(&hub, "replication policy create all --to shop-10");

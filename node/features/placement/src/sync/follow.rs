@@ -21,11 +21,15 @@ use super::status::Published;
 use super::work_queue::{PolicyWork, Share};
 use crate::Placement;
 
-/// The shortest time between two rounds, and the longest while any work is open.
+/// The shortest time between two rounds unless a caller waits, and the longest while any work is open.
 const PAUSE: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_secs(1);
 
-/// The longest time between two rounds otherwise. Only figures, such as a month's bytes, then change without a signal.
+/// The shortest time between two rounds while a caller waits.
+const URGENT_PAUSE: Duration = Duration::from_millis(1);
+
+/// The longest time between two rounds without open work. Only figures, such as a month's bytes, then change
+/// without a signal.
 const IDLE_TICK: Duration = Duration::from_secs(30);
 
 /// The further pause for each site of the mesh after a round that started over, so that a wave of joins takes few.
@@ -88,6 +92,7 @@ impl Placement {
             roster.mark_unchanged();
             let ticket = self.sync.asked.load(Ordering::Acquire);
             let is_asked = ticket > *self.sync.answered.borrow();
+            let began = self.clock.monotonic();
             match report(
                 "replication policies could not be evaluated; this is tried again",
                 self.round(&mut follower, is_asked).await,
@@ -102,7 +107,7 @@ impl Placement {
             let has_policies = follower.inputs.is_some();
             if has_policies {
                 self.start_jobs().await;
-                self.clock.sleep(PAUSE + std::mem::take(&mut follower.extra_pause)).await;
+                self.pause_after_round(ticket, began, std::mem::take(&mut follower.extra_pause)).await;
             }
             self.publish_metrics(&mut follower.published);
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
@@ -120,6 +125,19 @@ impl Placement {
                 was_signalled = true;
             }
         }
+    }
+
+    /// Lets changes gather for the next round. A caller after `ticket` ends the pause, since it would otherwise pay for
+    /// one with each image that it asks about. The task still rests for as long as its round took, and for `extra`.
+    async fn pause_after_round(&self, ticket: u64, began: Duration, extra: Duration) {
+        let ended = self.clock.monotonic();
+        let rested = ended + ended.saturating_sub(began).max(URGENT_PAUSE) + extra;
+        let mut urgent = self.sync.urgent.subscribe();
+        let shortened = async {
+            let _ = urgent.wait_for(|urgent| *urgent > ticket).await;
+            self.clock.sleep(rested.saturating_sub(self.clock.monotonic())).await;
+        };
+        self.clock.within(PAUSE + extra, shortened).await;
     }
 
     /// Whether time alone can give a policy work: a retry, a window, or the absence of a site that has a copy.

@@ -71,6 +71,8 @@ pub(super) struct SyncState {
     /// The numbers of catch-up requests made and completed.
     asked: AtomicU64,
     answered: watch::Sender<u64>,
+    /// The number of the last request that ends the pause between two rounds.
+    urgent: watch::Sender<u64>,
     /// Held while a start is stored.
     starting: tokio::sync::Mutex<()>,
     /// Held while pull counts are stored: they are then neither in the registry's log nor in the store.
@@ -90,7 +92,21 @@ impl Placement {
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
     pub(crate) async fn catch_up(&self) -> bool {
-        let ticket = self.sync.asked.fetch_add(1, Ordering::AcqRel) + 1;
+        let ticket = self.next_ticket();
+        self.sync.urgent.send_modify(|urgent| *urgent = ticket.max(*urgent));
+        self.await_round(ticket).await
+    }
+
+    /// As [`Self::catch_up`], but the pause between rounds stays, so that many callers share a round.
+    pub(crate) async fn catch_up_routinely(&self) -> bool {
+        self.await_round(self.next_ticket()).await
+    }
+
+    fn next_ticket(&self) -> u64 {
+        self.sync.asked.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    async fn await_round(&self, ticket: u64) -> bool {
         let mut answered = self.sync.answered.subscribe();
         self.sync.wake.notify_one();
         matches!(self.clock.within(CATCH_UP, answered.wait_for(|done| *done >= ticket)).await, Some(Ok(_)))
