@@ -224,3 +224,29 @@ fn commands_show_the_same_at_a_node_without_batches() {
         assert_eq!(batched.expect_success().stdout(), single.expect_success().stdout(), "{line}");
     }
 }
+
+#[test]
+fn more_images_in_a_file_take_no_more_requests() {
+    let node = TestNode::plain();
+    let folder = tempfile::tempdir().unwrap();
+    node.cli(&["project", "create", "one"]).expect_success();
+    for number in 0..16 {
+        push::image(&node.admin(), "one/app", &format!("v{number}"), &format!("app {number}"));
+    }
+    for (file, images) in [("few.txt", 8), ("many.txt", 16)] {
+        let lines: Vec<_> = (0..images).map(|number| format!("r.test/one/app:v{number}\n")).collect();
+        std::fs::write(folder.path().join(file), lines.concat()).unwrap();
+    }
+    let [new, old] = [None, Some("/api/v2.0/mesh/batch")].map(|it| CountingProxy::start(&node, folder.path(), it));
+    for (command, succeeds) in
+        [("rollout", true), ("rollout --wait", true), ("rollout one/app:absent", false), ("artifact annotation", true)]
+    {
+        let (for_few, _) = new.run(&format!("{command} --host r.test --from few.txt"));
+        let line = format!("{command} --host r.test --from many.txt");
+        let (for_many, batched) = new.run(&line);
+        let (_, single) = old.run(&line);
+        assert!(for_many <= for_few + SPLIT_BATCHES, "{command}: {for_few} and {for_many} requests");
+        assert_eq!(batched.succeeded(), succeeds, "{command}: {}", batched.everything());
+        assert_eq!(batched.stdout(), single.stdout(), "{command}");
+    }
+}

@@ -56,8 +56,10 @@ impl Annotation {
         if !(1..=MAX_IMAGES).contains(&names.len()) {
             return Err(usage(format!("a deployment has 1 to {MAX_IMAGES} images, not {}", names.len())));
         }
-        let node = session.connection()?;
         let names = Vec::from_iter(names);
+        // An invalid name has no path, and fails when it is resolved.
+        let paths = Vec::from_iter(names.iter().filter_map(|name| artifact(name).ok()));
+        let node = session.connection()?.read_each_ahead(&paths)?;
         let images = concurrent::map_until(&names, CONCURRENCY, Result::is_err, |name| resolve(&node, name));
         let images = images.into_iter().collect::<Result<BTreeSet<_>, _>>()?;
         let projects = BTreeSet::from_iter(images.iter().map(|image| image.repository.project_str()));

@@ -6,6 +6,9 @@ use std::thread;
 /// The number of requests in flight. A site forwards as many for one account.
 pub(crate) const CONCURRENCY: usize = 16;
 
+/// The number of requests in flight that may wait for all sites. A node runs as many for one account.
+pub(crate) const ALL_SITES_CONCURRENCY: usize = 4;
+
 /// The stack of a main thread, for which the commands are written.
 const STACK_BYTES: usize = 8 << 20;
 

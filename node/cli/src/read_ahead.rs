@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::concurrent::{self, ALL_SITES_CONCURRENCY};
 use crate::connection::{Answer, Connection};
 use crate::failure::{Code, Failure};
 use crate::transport::{API, segment};
@@ -29,6 +30,10 @@ pub(crate) const PAGE: usize = 100;
 const MAX_PARTS: usize = 64;
 /// The most bytes of encoded names in a batch, whose URL must pass proxies that allow 8 KiB.
 const MAX_NAME_BYTES: usize = 3000;
+/// The most bytes of the encoded reads in a batch of single items, for the same reason.
+const MAX_READ_BYTES: usize = 7000;
+/// The most reads that a node takes in one batch.
+const MAX_READS: usize = 64;
 /// The bytes of the encoded quotes and comma around a name.
 const NAME_FRAME: usize = 9;
 /// The timeout for one request: the wait in the queue plus the time limit of a list.
@@ -99,6 +104,13 @@ impl Read {
     }
 }
 
+/// The number of reads in each batch. A node answers those of one batch in turn, and each may wait for all sites, so
+/// they are spread over as many batches as it runs at once.
+fn batch_size(reads: &[Read]) -> usize {
+    let longest = reads.iter().map(|read| segment(&json!([read]).to_string()).len()).max().unwrap_or(1);
+    reads.len().div_ceil(ALL_SITES_CONCURRENCY).min(MAX_READ_BYTES / longest).clamp(1, MAX_READS)
+}
+
 #[derive(PartialEq, Deserialize)]
 struct Named {
     name: String,
@@ -147,6 +159,25 @@ impl Connection {
             let mut fetched = self.fetch(&batch, MAX_PARTS)?;
             fetched.retain(|path, _| !is_partial || !responses.contains_key(path));
             responses.extend(fetched);
+        }
+        Ok(self.knowing(responses))
+    }
+
+    /// As [`Connection::read_ahead`], for any number of paths that each give one item.
+    pub(crate) fn read_each_ahead(&self, paths: &[String]) -> Result<Self, Failure> {
+        let reads = Vec::from_iter(paths.iter().cloned().map(Read::of));
+        let size = batch_size(&reads);
+        // A batch of one read saves no request.
+        if size == 1 {
+            return Ok(self.clone());
+        }
+        let batches = Vec::from_iter(reads.chunks(size));
+        // A node that answers no batch is not sent the rest.
+        let has_failed = |fetched: &Result<Responses, Failure>| fetched.iter().all(Responses::is_empty);
+        let all = concurrent::map_until(&batches, ALL_SITES_CONCURRENCY, has_failed, |it| self.fetch(it, MAX_PARTS));
+        let mut responses = Responses::new();
+        for fetched in all {
+            responses.extend(fetched?);
         }
         Ok(self.knowing(responses))
     }
@@ -255,6 +286,16 @@ mod tests {
         let (node, client) = canned(&[(200, &page(0..100)), (404, ""), (200, &page(100..200)), (200, &page(200..203))]);
         assert_eq!(node.list_of::<usize>("/l").unwrap(), Vec::from_iter(0..203));
         assert_eq!(client.asked.lock()[3], "GET /l?page=3&page_size=100");
+    }
+
+    #[test]
+    fn single_items_are_spread_over_batches_that_a_node_and_a_proxy_take() {
+        for (count, length, expected) in
+            [(0, 9, 1), (4, 9, 1), (150, 9, 38), (999, 9, 64), (150, 660, 10), (9, 9000, 1)]
+        {
+            let reads = vec![Read::of("a".repeat(length)); count];
+            assert_eq!(batch_size(&reads), expected, "{count} paths of {length} bytes");
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{ANSWER, ARRIVES, PAUSES, Rollout, counts, image_name};
 use crate::Session;
-use crate::concurrent;
+use crate::concurrent::{self, ALL_SITES_CONCURRENCY};
 use crate::connection::{Connection, decode};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
@@ -21,9 +21,6 @@ const MAX_IMAGES: usize = 200;
 
 /// The reason for each image that can't be judged.
 type Unjudged = BTreeMap<String, String>;
-
-/// The number of images that are asked for at once. A node asks all sites about as many for one account.
-const CONCURRENCY: usize = 4;
 
 /// For each site to which any of the images is sent, the first reason why it does not count.
 fn obstacles<'a>(images: &'a [Progress], unjudged: &Unjudged) -> BTreeMap<&'a str, Option<String>> {
@@ -67,8 +64,11 @@ impl Rollout {
         let (begun, mut shown) = (clock.monotonic(), String::new());
         loop {
             let (mut images, mut unjudged, mut is_busy) = (Vec::<Progress>::new(), unnamed.clone(), false);
-            let ask = |path: &String| node.ask(Method::GET, path, bytes::Bytes::new(), ANSWER);
-            for (name, answer) in names.iter().zip(concurrent::map_until(&paths, CONCURRENCY, Result::is_err, ask)) {
+            // Each round reads anew, because a connection keeps the responses that it has read ahead.
+            let round = node.read_each_ahead(&paths)?;
+            let ask = |path: &String| round.ask(Method::GET, path, bytes::Bytes::new(), ANSWER);
+            let answers = concurrent::map_until(&paths, ALL_SITES_CONCURRENCY, Result::is_err, ask);
+            for (name, answer) in names.iter().zip(answers) {
                 let answer = answer?;
                 is_busy |= answer.status == StatusCode::TOO_MANY_REQUESTS;
                 match answer.status {

@@ -6,8 +6,9 @@ use api_types::diagnostics::NodeDiagnostics;
 use serde_json::{Value, json};
 
 use super::archive::Archive;
+use crate::Session;
+use crate::concurrent::{self, ALL_SITES_CONCURRENCY};
 use crate::failure::{Code, Failure};
-use crate::{Session, concurrent};
 
 /// The files that are the answer of one route. Those that wait for other sites come last.
 const ANSWERS: [(&str, &str); 20] = [
@@ -37,8 +38,6 @@ const ANSWERS: [(&str, &str); 20] = [
 const MAX_JOB_LOGS: usize = 10;
 /// A node is not asked again after this many timeouts.
 const MAX_TIMEOUTS: usize = 2;
-/// The number of routes that are asked at once. A node asks all sites about as many for one account.
-const CONCURRENCY: usize = 4;
 
 /// Adds the folder `node`. Fails if the node can't be asked at all.
 pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<(), Failure> {
@@ -73,12 +72,12 @@ pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<()
     let failed = jobs.iter().filter_map(Value::as_array).flatten().filter(|job| job["state"] == "failed");
     let is_file_name = |id: &&str| id.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     let ids = Vec::from_iter(failed.filter_map(|job| job["id"].as_str()).filter(is_file_name).take(MAX_JOB_LOGS));
-    let logs = concurrent::map(&ids, CONCURRENCY, |id| get(&format!("mesh/jobs/{id}/log")));
+    let logs = concurrent::map(&ids, ALL_SITES_CONCURRENCY, |id| get(&format!("mesh/jobs/{id}/log")));
     for (id, log) in ids.iter().zip(logs) {
         archive.add_json(&format!("node/failed-jobs/{id}.json"), log);
     }
     archive.add_json("node/jobs.json", jobs);
-    let answers = concurrent::map(&ANSWERS, CONCURRENCY, |(_, path)| get(path));
+    let answers = concurrent::map(&ANSWERS, ALL_SITES_CONCURRENCY, |(_, path)| get(path));
     for ((name, _), answer) in ANSWERS.iter().zip(answers) {
         archive.add_json(&format!("node/{name}.json"), answer);
     }
