@@ -3,6 +3,7 @@
 //!
 //! Both exist only while a node starts. A service keeps the handles that it uses, one by one, and never the list.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,9 @@ use site::Site;
 use site::rpc::PeerProtocols;
 use storage::{DiskSpace, Store};
 use transfer::Transfers;
+
+/// The time that a stop leaves to the round of a periodic worker. It is half of what a node waits for its workers.
+pub const ROUND_END: Duration = Duration::from_secs(10);
 
 /// The role that a set of services is built for. A node builds a new set when its role changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +121,7 @@ impl Registrations {
         self.workers.push(Worker { name, period: None, work: bind(service.clone(), work) });
     }
 
-    /// Adds a round that runs after each pause of `period`. A stop awaits its end.
+    /// Adds a round that runs after each pause of `period`. A stop awaits its end for [`ROUND_END`], and then drops it.
     pub fn periodic<S, F>(
         &mut self,
         name: &'static str,
@@ -133,7 +137,38 @@ impl Registrations {
 
     /// Starts the workers that were added since the last call.
     pub fn start(&mut self, supervisor: &Supervisor, clock: &Arc<dyn Clock>) {
-        self.workers.drain(..).for_each(|worker| supervisor.start(worker, &self.scope, clock));
+        for worker in self.workers.drain(..) {
+            let worker = if worker.period.is_some() { with_bounded_rounds(worker, &self.scope, clock) } else { worker };
+            supervisor.start(worker, &self.scope, clock);
+        }
+    }
+}
+
+fn with_bounded_rounds(Worker { name, period, work }: Worker, scope: &TaskScope, clock: &Arc<dyn Clock>) -> Worker {
+    let scope = scope.clone();
+    let clock = Arc::clone(clock);
+    let bounded: Work =
+        Box::new(move || base::workers::erased(run_round(name, work(), scope.clone(), Arc::clone(&clock))));
+    Worker { name, period, work: bounded }
+}
+
+/// Runs a round, until [`ROUND_END`] after a stop at most. A round that still waits then may wait for a site, a provider
+/// or a part of the node that will never answer. Its commits and the tasks that it has started go on without it.
+async fn run_round(
+    name: &'static str,
+    mut round: Pin<Box<dyn Future<Output = ()> + Send>>,
+    scope: TaskScope,
+    clock: Arc<dyn Clock>,
+) {
+    let mut has_ended = false;
+    let whole_round = async {
+        (&mut round).await;
+        has_ended = true;
+    };
+    scope.wait_for(whole_round).await;
+    if !has_ended {
+        let outcome = clock.within(ROUND_END, round).await.ok_or(name);
+        base::workers::report("a worker was still waiting at the stop, and its round was dropped", outcome);
     }
 }
 

@@ -4,7 +4,8 @@ use std::io::ErrorKind;
 use std::sync::atomic::AtomicU32;
 use std::task::Poll;
 
-use base::workers::Worker;
+use base::workers::{Supervisor, Worker};
+use client::test_support::ManualClock;
 use mesh::link::memory::Wire;
 use mesh::link::{Lane, LinkLimits, StreamError};
 use mesh::ports::{PeerTerms, Services as _};
@@ -82,6 +83,38 @@ async fn every_worker_works_again_after_a_panic() {
     .await;
     node.stop(&config, &part).await.unwrap();
     hub.stop().await;
+}
+
+#[tokio::test]
+async fn a_round_may_go_on_after_a_stop_but_cannot_hold_it_up() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let manual = ManualClock::new();
+    let clock: Arc<dyn Clock> = Arc::new(manual.clone());
+    let scope = TaskScope::new();
+    let step = Arc::<AtomicU32>::default();
+    let mut registrations = Registrations::new(scope.clone(), Arc::default());
+    let parts = (scope.clone(), Arc::clone(&clock), Arc::clone(&step));
+    registrations.periodic("unanswered", Duration::ZERO, &parts, async |(scope, clock, step)| {
+        step.store(1, Ordering::Relaxed);
+        scope.stopping().await;
+        step.store(2, Ordering::Relaxed);
+        clock.sleep(wiring::ROUND_END - SECOND).await;
+        step.store(3, Ordering::Relaxed);
+        std::future::pending::<()>().await;
+    });
+    registrations.start(&Supervisor::default(), &clock);
+    eventually("the round", async || step.load(Ordering::Relaxed) == 1).await;
+    // The limit counts from the stop, and not from the start of the round.
+    manual.advance(2 * wiring::ROUND_END);
+
+    let passing_time = async {
+        eventually("the stop", async || step.load(Ordering::Relaxed) == 2).await;
+        manual.advance(wiring::ROUND_END - SECOND);
+        eventually("work after the stop", async || step.load(Ordering::Relaxed) == 3).await;
+        manual.advance(SECOND);
+    };
+    let (left, ()) = tokio::join!(scope.stop(WORKERS_END), passing_time);
+    assert_eq!(left, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
