@@ -240,10 +240,8 @@ impl TestNode {
 
     /// Stops the node with SIGTERM, and panics unless it exits cleanly.
     pub fn stop(&mut self) {
-        let mut daemon = self.daemon.take().expect("the node runs");
-        daemon.signal(Signal::Term);
-        let status = daemon.await_end(DRAIN);
-        assert!(status.success(), "the node left with {status}; its log:\n{}", self.log());
+        self.signal_term();
+        self.await_orderly_end();
     }
 
     /// Sends SIGTERM without waiting.
@@ -254,7 +252,13 @@ impl TestNode {
     /// Waits for a node that got SIGTERM, and panics unless it exits cleanly.
     pub fn await_orderly_end(&mut self) {
         let status = self.daemon.take().expect("the node runs").await_end(DRAIN);
-        assert!(status.success(), "the node left with {status}; its log:\n{}", self.log());
+        if !status.success() {
+            // The summary of a run shows only ten lines of a panic, and the cause is at the end of the log.
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let end = lines[lines.len().saturating_sub(8)..].join("\n");
+            panic!("the node left with {status}; the end of its log:\n{end}\nits whole log:\n{log}");
+        }
     }
 
     /// Starts the node again on the same data and port, after [`TestNode::kill9`] or [`TestNode::stop`].
