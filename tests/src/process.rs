@@ -1,14 +1,16 @@
 //! Runs programs: a [`Daemon`] keeps running, and [`run`] waits for the end. A `Daemon` owns its process and its log.
 //!
-//! Only processes started here are ever signalled, always by their own id. A parent-death signal (`setpriv
-//! --pdeathsig`) ends a daemon even when the test process itself is killed.
+//! Only processes started here are ever signalled, by their own id or that of the group they lead. A parent-death signal
+//! (`setpriv --pdeathsig`) ends a daemon even when the test process itself is killed.
 
 use std::{
     env,
     fs::{self, File},
     io::{Read as _, Seek as _},
+    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Output, Stdio},
+    sync::mpsc::{self, RecvTimeoutError},
     time::Duration,
 };
 
@@ -276,24 +278,18 @@ impl Finished {
     #[track_caller]
     pub fn expect_failure(self) -> String {
         assert!(!self.succeeded(), "`{}` succeeded but must not:\n{}", self.asked, self.everything());
-        // `timeout` exits with 124 when it expires, and a hang is never the failure that a test expects.
-        assert_ne!(self.output.status.code(), Some(124), "`{}` hung", self.asked);
         self.everything()
     }
 }
 
-/// Runs a command to its end, within a fixed timeout, and returns its output.
+/// Runs a command to its end, and returns its output. Panics if it hangs, which is never the failure that a test expects.
 pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)], folder: Option<&Path>) -> Finished {
     let asked = format!("{} {}", program.display(), arguments.join(" "));
     if let Some(simulator) = simulator::for_program(program) {
         return Finished { asked, output: run_simulated(simulator, arguments, environment, folder) };
     }
-    let mut command = Command::new(tools::require("timeout"));
-    command
-        .args(["--kill-after=5", &CLIENT_LIMIT.as_secs().to_string()])
-        .arg(program)
-        .args(arguments)
-        .stdin(Stdio::null());
+    let mut command = Command::new(program);
+    command.args(arguments).process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     for inherited in PROXY_VARIABLES {
         command.env_remove(inherited);
     }
@@ -303,8 +299,30 @@ pub fn run(program: &Path, arguments: &[String], environment: &[(String, String)
     if let Some(folder) = folder {
         command.current_dir(folder);
     }
-    let output = command.output().unwrap_or_else(|error| panic!("`{asked}` did not start: {error}"));
-    Finished { asked, output }
+    // The calling thread starts the program, because that thread may be inside a network namespace.
+    let child = command.spawn().unwrap_or_else(|error| panic!("`{asked}` did not start: {error}"));
+    let (output, has_hung) = await_output(child);
+    let finished = Finished { asked, output };
+    assert!(!has_hung, "`{}` hung, and was killed after {CLIENT_LIMIT:?}:\n{}", finished.asked, finished.everything());
+    finished
+}
+
+/// Returns the output of a child that leads a process group, and whether that group was killed at [`CLIENT_LIMIT`].
+fn await_output(child: std::process::Child) -> (Output, bool) {
+    let group = rustix::process::Pid::from_child(&child);
+    let (running, ended) = mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        let watchdog = scope.spawn(move || {
+            let has_hung = ended.recv_timeout(CLIENT_LIMIT) == Err(RecvTimeoutError::Timeout);
+            if has_hung {
+                let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
+            }
+            has_hung
+        });
+        let output = child.wait_with_output();
+        drop(running);
+        (output.expect("the output can be read"), watchdog.join().expect("the watchdog ends"))
+    })
 }
 
 fn run_simulated(
