@@ -260,6 +260,18 @@ enum Command {
     Farewell(oneshot::Sender<()>),
 }
 
+/// Sends a command to the actor, and returns its answer; `None` once the actor has ended.
+async fn ask_actor<T>(events: &mpsc::Sender<Event>, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    events.send(Event::Command(command(reply))).await.ok()?;
+    // A command that enters the queue just as the actor ends stays there, with its reply, while any sender lives.
+    tokio::select! {
+        biased;
+        answer = answer => answer.ok(),
+        () = events.closed() => None,
+    }
+}
+
 /// This site's view of one site.
 #[derive(Clone, Debug)]
 pub struct SitePresence {
@@ -407,9 +419,7 @@ impl MeshMember {
     }
 
     async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
-        let (reply, answer) = oneshot::channel();
-        self.commands.send(Event::Command(command(reply))).await.ok()?;
-        answer.await.ok()
+        ask_actor(&self.commands, command).await
     }
 
     /// Returns at once unless the member is idle: linked, with no site lost, and without a commit or a message for ten
@@ -529,5 +539,21 @@ impl MeshMember {
 impl Drop for MeshMember {
     fn drop(&mut self) {
         self.tasks.end();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_that_stays_in_a_closed_queue_is_not_waited_for() {
+        let (events, mut queue) = mpsc::channel(1);
+        let mut asked = Box::pin(ask_actor(&events, Command::Farewell));
+        assert_eq!(asked.as_mut().now_or_never(), None);
+        queue.close();
+        assert_eq!(asked.now_or_never(), Some(None));
     }
 }

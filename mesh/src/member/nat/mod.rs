@@ -22,10 +22,10 @@ use std::time::Duration;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
 use protocol::overlay::Role;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 
 use super::reach::Way;
-use super::{Command, Event, Neighbours, Network};
+use super::{Command, Event, Neighbours, Network, ask_actor};
 use crate::link::{Exchange, Link};
 use crate::ports::{RecordStore, Services};
 use crate::rate_limit::{Bucket, RateLimit};
@@ -132,15 +132,11 @@ impl Nat {
 
     /// The control link to a site, and those to some other neighbours.
     async fn way(&self, site: NodeKey) -> Option<(Option<Link>, Way)> {
-        let (reply, answer) = oneshot::channel();
-        self.events.send(Event::Command(Command::Way(site, reply))).await.ok()?;
-        answer.await.ok()
+        ask_actor(&self.events, |reply| Command::Way(site, reply)).await
     }
 
     async fn neighbours(&self) -> Option<Neighbours> {
-        let (reply, answer) = oneshot::channel();
-        self.events.send(Event::Command(Command::Neighbours(reply))).await.ok()?;
-        answer.await.ok()
+        ask_actor(&self.events, Command::Neighbours).await
     }
 
     /// The role of a neighbour; `None` for a leaf that has exceeded this rate.
