@@ -42,9 +42,12 @@ fn files_follow_the_node_until_the_daemon_set_is_deleted() {
         fs::write(file(host), theirs).unwrap();
     }
     let ready = machine.path().join("ready");
+    let make_ca =
+        format!("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout {root}/key -out {root}/ca.crt");
+    process::output("sh", &["-c", &make_ca]);
     let line = format!(
         "mirror setup containerd --root {root} --node {offline} --node {url} --essential {registry}/base/pause:1 \
-         --ready-file {root}/ready --daemon-set mirrors"
+         --ready-file {root}/ready --daemon-set mirrors --ca {root}/ca.crt"
     );
     let start = || follower(&line, &cluster, &machine.path().join("log"));
     let mut running = start();
@@ -52,6 +55,8 @@ fn files_follow_the_node_until_the_daemon_set_is_deleted() {
     cli(&node, &format!("mirror ready {root}/ready"));
     let alias = read("own.example");
     assert!(alias.starts_with(theirs) && alias.find(&url).unwrap() < alias.find(&offline).unwrap(), "{alias}");
+    assert!(alias.contains(&format!("ca = \"{root}/ca.crt\"")), "{alias}");
+    assert_eq!(fs::read_dir(hosts.parent().unwrap()).unwrap().count(), 1, "a pod can write only the folder of hosts");
 
     let falls_back = || read(&registry).contains(&format!("://{registry}\""));
     assert!(falls_back());

@@ -260,7 +260,9 @@ impl Setup {
             None => vec![self.url(session)?],
         };
         let mut nodes = nodes_at(&urls, is_direct, session)?;
-        let given_ca = nodes.first().and_then(|node| node.ca.clone()).map(|file| file.text);
+        // A DaemonSet's pod can write only the folder of hosts, and the copy would lie beside that folder.
+        let given_ca = nodes.first().and_then(|node| node.ca.clone()).filter(|_| self.daemon_set.is_none());
+        let given_ca = given_ca.map(|file| file.text);
         let copy = ca.or(given_ca).and_then(|text| self.at.trust(&mut nodes, text));
         if self.follow {
             containerd_config::next_step(&self.at.root)?;
