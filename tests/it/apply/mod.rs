@@ -248,6 +248,17 @@ fn a_caller_neither_loses_nor_gains_rights() {
     for text in ["users: [{name: ann}]", "users: [{name: bob}]", "users: [{name: ann, admin: true, disabled: true}]"] {
         assert_has(&apply(&node, text, &flags).expect_failure(), &["your own", "Nothing was changed"]);
     }
+    cli(&node, "project create team").expect_success();
+    apply(&node, "projects: [{name: team, members: [{user: bob, role: projectAdmin}]}]", "--yes").expect_success();
+    let as_bob = format!("--yes --user bob --password-file {}", write(&node, "bob", bob));
+    for (fields, named) in [
+        ("quota: 1GiB", "project team: quota: "),
+        ("scanner: other", "project team: scanner: "),
+        ("public: true, proxy: {upstreams: [other]}", "project team: proxy.upstreams: "),
+    ] {
+        assert_has(&apply(&node, &format!("projects: [{{name: team, {fields}}}]"), &as_bob).expect_failure(), &[named]);
+    }
+    cli(&node, "project delete team --yes").expect_success();
     cli(&node, "project create vault").expect_success();
     let (admin, bob) = (node.admin(), node.web().signed_in("bob", bob));
     admin.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": 1 })).expect(200);

@@ -112,11 +112,13 @@ pub(super) fn current(
     }
     fields.insert(REGISTRIES.into(), project.get(REGISTRIES).cloned().unwrap_or(json!([])));
     if all || wanted.contains_key(QUOTA) {
-        let quota = quotas.get(&name).cloned().map_or_else(|| quota::find(node, &name), Ok)?;
+        let quota = quotas.get(&name).cloned().map_or_else(|| quota::find(node, &name), Ok);
+        let quota = quota.map_err(|failure| naming(failure, &format!("project {name}: {QUOTA}")))?;
         fields.insert(QUOTA.into(), json!(number(&quota, "/hard/storage")?));
     }
     if all || wanted.contains_key(SCANNER) {
-        let scanner: Value = node.get(&scanner_path(&name))?;
+        let scanner = node.get::<Value>(&scanner_path(&name));
+        let scanner = scanner.map_err(|failure| naming(failure, &format!("project {name}: {SCANNER}")))?;
         let is_named = scanner["is_default"] != true || wanted.get(SCANNER) == Some(&scanner["name"]);
         fields.insert(SCANNER.into(), json!(if is_named { raw(&scanner, "/name") } else { String::new() }));
     }
@@ -140,20 +142,37 @@ pub(super) fn create(node: &Connection, name: &str, fields: &Fields) -> Result<(
 pub(super) fn change(node: &Connection, name: &str, mut fields: Fields) -> Result<(), Failure> {
     let path = path(name);
     if let Some(limit) = fields.remove(QUOTA).and_then(|limit| limit.as_i64()) {
-        quota::set(node, name, limit)?;
+        quota::set(node, name, limit).map_err(|failure| naming(failure, QUOTA))?;
     }
     if let Some(scanner) = fields.remove(SCANNER) {
-        node.put(&scanner_path(name), &json!({ "uuid": scanner_id(node, &raw(&scanner, ""))? }))?;
+        let id = scanner_id(node, &raw(&scanner, ""));
+        let outcome = id.and_then(|id| node.put(&scanner_path(name), &json!({ "uuid": id })));
+        outcome.map_err(|failure| naming(failure, SCANNER))?;
     }
     if let Some(list) = take_allowlist(&mut fields, || Ok(node.get::<Value>(&path)?[ALLOWLIST].clone()))? {
-        node.put(&path, &json!({ ALLOWLIST: list }))?;
+        node.put(&path, &json!({ ALLOWLIST: list })).map_err(|failure| naming(failure, ALLOWLIST))?;
     }
     let (unset, set): (Fields, Fields) = fields.into_iter().partition(|(_, value)| value == "");
     if !set.is_empty() {
-        project::edit(node, name, &json!(set))?;
+        // The upstreams need more rights than the other settings of this request.
+        let doubtful = set.keys().filter(|field| *field == REGISTRIES || !set.contains_key(REGISTRIES));
+        let keys = Vec::from_iter(doubtful.map(|field| in_file(field, &Value::Null).0)).join(", ");
+        project::edit(node, name, &json!(set)).map_err(|failure| naming(failure, &keys))?;
     }
     // In reverse, so that a filter's pattern goes before its syntax.
-    unset.keys().rev().try_for_each(|setting| node.delete(&format!("{path}/metadatas/{setting}")))
+    unset.keys().rev().try_for_each(|setting| {
+        let outcome = node.delete(&format!("{path}/metadatas/{setting}"));
+        outcome.map_err(|failure| naming(failure, &in_file(setting, &Value::Null).0))
+    })
+}
+
+/// Adds the file's keys to a refusal for lack of rights, because the node's message names none.
+fn naming(failure: Failure, keys: &str) -> Failure {
+    if failure.code != Code::Denied {
+        return failure;
+    }
+    let cause = format!("{keys}: {}", failure.cause);
+    Failure { cause, ..failure }
 }
 
 pub(super) fn scanner_path(name: &str) -> String {
