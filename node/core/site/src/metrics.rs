@@ -62,7 +62,11 @@ fn totals(mesh: &MeshOverview, out: &mut Scrape) {
     let lag = mesh.agreed.or(mesh.alone.filter(|_| mesh.has_other_sites())).unwrap_or(0);
     out.gauge("portolan_mesh_lag_seconds", "Time since this site was last in sync with another site", lag);
     let worst = mesh.sites.iter().filter(|site| !site.here).filter_map(|site| site.lag).max().unwrap_or(0);
-    out.gauge("portolan_mesh_worst_lag_seconds", "Highest lag of another site, online or not", worst);
+    out.gauge(
+        "portolan_mesh_worst_lag_seconds",
+        "Highest lag among the other sites whose lag is known, offline ones included",
+        worst,
+    );
     out.gauge("portolan_mesh_sites_lag_unknown", "Other sites whose lag is not known", count(&is_lag_unknown));
     let blamed: u64 = mesh.sites.iter().filter_map(|site| Some(u64::from(site.blamed.as_ref()?.0))).sum();
     out.gauge("portolan_mesh_blamed_peers", "Times a peer was disconnected for a protocol violation", blamed);

@@ -25,7 +25,8 @@ const SECTIONS: [(&str, &[&str], &str); 10] = [
     (
         "Mesh",
         &["portolan_mesh", "portolan_transfer", "portolan_uplink"],
-        "The last contact of a site that is known only by reports is too early by up to ten minutes for each site between.\n\
+        "`portolan_mesh_site_last_contact_timestamp_seconds` can be too early for a site that is known only from reports.\n\
+         The error is up to ten minutes for each site that passed the report on.\n\
          Metered sites are not polled, so their versions and missing images may be unknown or old.\n\
          `peer` is `(others)` beyond 256. `link` is `lan` (same site label `uplink`), `region`, `remote`, `relay` or `upstream`.\n\n",
     ),
