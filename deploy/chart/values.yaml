@@ -44,7 +44,7 @@ admin:
   existingSecret: ""
   key: password
 
-# An Ingress ends TLS in front of the node.
+# An Ingress ends TLS in front of the node, and reaches the node in plain HTTP over the pods' network.
 ingress:
   enabled: false
   host: ""
@@ -105,6 +105,8 @@ containerd:
   nodePort: 30500
   # The host at which a machine finds these ports. Empty: its own address. If the node ends TLS, a name in its certificate.
   host: ""
+  # With an Ingress, these ports speak plain HTTP, and pull secrets cross the pods' network so. true accepts that.
+  plainHttp: false
   # In place of node ports, for one site: its URL as the machines reach it. They do not resolve the names of Services.
   url: ""
   # A CA certificate on each machine, if the node's certificate is not from a public authority.

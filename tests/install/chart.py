@@ -18,8 +18,11 @@ CHART = f"{os.environ['DIST']}/portolan-{os.environ['VERSION']}.tgz"
 KUBERNETES = ["1.30", "1.34", "1.37"]
 BASE = "--set=image.repository=example.org/portolan,admin.existingSecret=admin"
 CLUSTER = "bucket.url=s3://images/hq,database.existingSecret=database"
+INGRESS = "ingress.enabled=true,ingress.host=a.example.org,containerd.enabled=true"
 ACCEPTED = [
     f"{BASE},plainHttp=true",
+    f"{BASE},{INGRESS},containerd.plainHttp=true,sites=3",
+    f"{BASE},{INGRESS},containerd.url=https://a.example.org",
     f"{BASE},plainHttp=true,fullnameOverride=a,podLabels.a=b,serviceAccount.annotations.a=b,priorityClassName=mine"
     ",service.type=NodePort,service.clusterIP=10.43.0.9,service.externalTrafficPolicy=Local"
     ",containerd.enabled=true,containerd.nodeSelector.a=b,containerd.privateRegistries={a.example.org},keep.images={a}",
@@ -46,6 +49,7 @@ REFUSED = {
     "plainHttp=false": "exactly one",
     "tls.existingSecret=tls": "exactly one",
     "plainHttp=false,ingress.enabled=true": "ingress.host",
+    f"plainHttp=false,{INGRESS}": "containerd.plainHttp",
     "mesh.enabled=true": "mesh.advertise",
     "plainHttp=false,tls.existingSecret=tls,containerd.enabled=true": "containerd.host",
     "sites=2,containerd.enabled=true,containerd.url=https://a": "containerd.url",
@@ -104,8 +108,11 @@ class Chart(unittest.TestCase):
         # The values of the page's first command, alone and under each of its blocks.
         first: Json = {}
         for key, value in re.findall(r"([\w.]+)=([^,\s]+)", page.split("```")[1]):
-            section, _, name = key.rpartition(".")
-            (first.setdefault(section, {}) if section else first)[name] = yaml.safe_load(value)
+            *sections, name = key.split(".")
+            table = first
+            for section in sections:
+                table = table.setdefault(section, {})
+            table[name] = yaml.safe_load(value)
         files = [json.dumps(first), *(block for block in blocks if block not in manifests)]
         for number, text in enumerate(files):
             Path(f"{number}.yaml").write_text(text)
@@ -163,6 +170,15 @@ class Chart(unittest.TestCase):
         (key,) = (item for item in release if item["kind"] == "Secret")
         self.assertRegex(base64.b64decode(key["data"]["site.key"]), b"^[0-9a-f]{64}$")
         self.assertEqual(selected[0]["volumes"][0]["secret"]["secretName"], key["metadata"]["name"])
+
+    def test_the_first_command_of_the_page_has_no_plain_hop(self) -> None:
+        containers = [pod["containers"][0] for pod in pods(self.rendered[len(ACCEPTED)])]
+        urls = [word for container in containers for word in container["args"] if word.startswith("--node=")]
+        self.assertEqual(urls, [f"--node=https://mirror.example.org:{port}" for port in (30500, 30501, 30502)])
+        sites = [container for container in containers if container["args"] == ["serve"]]
+        self.assertEqual(len(sites), 3)
+        for site in sites:
+            self.assertIn("PORTOLAN__HTTP__TLS__CERT", [one["name"] for one in site["env"]])
 
     def test_only_the_telemetry_port_is_scraped(self) -> None:
         monitor, scraped = self.kinds("ServiceMonitor")[0]["spec"], set()

@@ -6,6 +6,8 @@
 {{- $origin := printf "http://%s" ($values.host | default "$(HOST_IP)") }}
 {{- if not (or .Values.ingress.enabled .Values.plainHttp) }}
 {{- $origin = printf "https://%s" (required "set containerd.host or containerd.url to a name in the node's certificate" $values.host) }}
+{{- else if not (or .Values.plainHttp $values.plainHttp) }}
+{{- fail "with an Ingress, pull secrets would travel between machines in plain HTTP: let the node end TLS, or set containerd.plainHttp=true if the pods' network is encrypted or trusted (see docs/how-to/kubernetes.md)" }}
 {{- end }}
 {{- range until (int (.Values.sites | default 1)) }}
 {{- $urls = append $urls (printf "%s:%d" $origin (add $values.nodePort .)) }}

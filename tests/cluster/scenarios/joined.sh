@@ -22,7 +22,7 @@ pull_secret vendor $PRIVATE hq
 
 INVITATION=$(hq mesh invite store --count 2) printed '$INVITATION'
 block 'join:' >values.yaml
-printed 'helm install' -f values.yaml --set "sites=2,containerd.privateRegistries={$PRIVATE}"
+printed ingress.enabled -f values.yaml --set "sites=2,containerd.privateRegistries={$PRIVATE}"
 # Portolan's image and the pause image have no cache here.
 eventually says '2 of 4 images in use' printed 'portolan status'
 

@@ -10,7 +10,7 @@ kubectl create cronjob nightly --image "$UP/nightly:$TAG" --schedule '0 0 29 2 *
 kubectl wait deployment --all --for condition=Available --timeout 3m
 
 block 'caches:' >values.yaml
-printed 'helm install' -f values.yaml --set "sites=1,keep.images={$UP/portolan:next-$TAG}"
+printed ingress.enabled -f values.yaml --set "sites=1,keep.images={$UP/portolan:next-$TAG}"
 # The three workloads, two versions of Portolan, and the pause image.
 eventually all_kept 6
 says 'images in use can be pulled without the uplink' printed 'portolan status'

@@ -8,7 +8,7 @@ cluster run psql -h /run/engines postgres portolan -c "create database $TAG"
 printed 'generic portolan-database'
 block 'replicas: 3' | sed "s|/hq|/$TAG|" >values.yaml
 
-printed 'helm install' --set sites=1
+printed ingress.enabled --set sites=1
 log_in
 portolan project create shop
 push site "$OWN/shop/old:$TAG"

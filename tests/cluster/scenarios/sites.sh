@@ -1,10 +1,10 @@
-# Three sites by the page's first command: an upgrade and the loss of each machine fail no pull and lose no push.
+# Three sites behind an Ingress: an upgrade and the loss of each machine fail no pull and lose no push.
 source "$REPO/tests/cluster/lib.sh"
 
 machine_of() { kubectl get pod "portolan-$(($1 % 3))" -o jsonpath='{.spec.nodeName}'; }
 serves() { cluster run curl -fsS -m 2 "http://$(machine_of $(($1 + 1))).example.org:3050$1/v2/" -u "admin:$PASSWORD"; }
 
-printed 'helm install'
+printed ingress.enabled
 log_in
 for registry in docker.io registry.k8s.io $OWN; do eventually has_file "$registry"; done
 shown 'one command gives three sites, caches and mirrors'
