@@ -128,18 +128,20 @@ impl Gather {
         });
     }
 
-    /// Adds the keys that no other source has set. Another way to secure the listener replaces the setup's listener.
+    /// Adds the keys that no other source has set.
+    ///
+    /// Another certificate replaces only the setup's names, so clients keep their address. Plain HTTP or a proxy also
+    /// replaces its listener, which was opened to other machines for the node's own TLS.
     fn add_setup(&mut self, text: &Text) {
         let mut setup = Self::default();
         setup.text(text, &ConfigOrigin::File);
-        let has_own_tls = self.values.iter().any(|(path, value)| {
-            ["http.tls.", "http.acme.", "http.public_url", "http.trusted_proxies"]
-                .iter()
-                .any(|table| path.starts_with(table))
-                || path == "http.plain" && value.as_bool() == Some(true)
-        });
+        let has = |start: &str| self.values.keys().any(|path| path.starts_with(start));
+        let has_certificate = has("http.tls.") || has("http.acme.");
+        let is_plain = self.values.get("http.plain").and_then(toml::Value::as_bool) == Some(true);
+        let has_proxy = has("http.trusted_proxies") || (has("http.public_url") && !has_certificate);
+        let replaced = if is_plain || has_proxy { Some("http.") } else { has_certificate.then_some("http.names") };
         for (path, value) in setup.values {
-            let is_replaced = self.values.contains_key(&path) || has_own_tls && path.starts_with("http.");
+            let is_replaced = self.values.contains_key(&path) || replaced.is_some_and(|start| path.starts_with(start));
             if let Some(origin) = setup.origins.remove(&path).filter(|_| !is_replaced) {
                 self.set(&path, value, origin);
             }

@@ -214,11 +214,18 @@ fn setup_yields_to_every_other_source() {
         ("http.listen = '0.0.0.0:8443'", "0.0.0.0:8443", true),
         ("http.plain = false", "0.0.0.0:443", true),
         ("http.plain = true", "127.0.0.1:5000", false),
-        ("http.tls = { cert = 'a', key = 'b' }", "127.0.0.1:5000", false),
+        ("http.public_url = 'https://hq.test'", "127.0.0.1:5000", false),
+        ("http.trusted_proxies = '127.0.0.1'", "127.0.0.1:5000", false),
+        ("http.tls = { cert = 'a', key = 'b' }", "0.0.0.0:443", false),
+        ("http.acme.names = 'hq.example.org'", "0.0.0.0:443", false),
+        ("http = { tls = { cert = 'a', key = 'b' }, public_url = 'https://hq.test' }", "0.0.0.0:443", false),
+        ("http = { tls = { cert = 'a', key = 'b' }, trusted_proxies = '127.0.0.1' }", "127.0.0.1:5000", false),
+        ("http = { tls = { cert = 'a', key = 'b' }, listen = '127.0.0.1:8443' }", "127.0.0.1:8443", false),
     ] {
         let sources = ConfigSources { setup: setup.clone(), file: text(file), ..ConfigSources::default() };
         let Config { http, mesh, .. } = load(&sources).unwrap().config;
         assert_eq!((http.listen.as_str(), http.names.is_some()), (listen, has_names), "{file}");
+        assert!(http.is_secure() || listen.starts_with("127."), "{file}");
         assert!(mesh.listen.is_some());
     }
 }

@@ -16,8 +16,10 @@ A node needs no configuration: without any it listens on the loopback address an
 
 Values come from six places; the later one wins:
 1. the default, as below, or for a few keys [a value that is set for sites](how-to/from-the-desk.md#configure-sites);
-2. the file `setup` in the data directory, which `portolan init` and `portolan join` write. Its `http` keys do not apply
-   beside `http.tls`, `http.acme`, `http.plain`, `http.public_url` or `http.trusted_proxies`;
+2. the file `setup` in the data directory, which `portolan init` and `portolan join` write. If you set `http.tls` or
+   `http.acme`, the node uses that certificate, and still listens at this file's address. The node ignores all `http`
+   keys of this file if you set `http.plain = true` or `http.trusted_proxies`. It also ignores them if you set
+   `http.public_url` with neither `http.tls` nor `http.acme`. Set `http.listen` yourself in those cases;
 3. one TOML file: `--config FILE`, or the variable `PORTOLAN_CONFIG`;
 4. the files `FILE.d/*.toml`, in the order of their names;
 5. environment variables: `PORTOLAN__SECTION__KEY`, two underscores for each dot. A value is read as TOML where it is
