@@ -179,9 +179,21 @@ test('after `portolan init`, an open console names the new address, also in a hi
     Object.defineProperty(document, 'visibilityState', { value: 'hidden' });
     document.dispatchEvent(new Event('visibilitychange'));
   });
-  await office.run('init', 'hq', '--address', '127.0.0.1', '--port', `${office.port}`, '--mesh-port', `${office.meshPort}`);
+  await office.run(
+    'init',
+    'hq',
+    '--address',
+    '127.0.0.1',
+    '--port',
+    `${office.port}`,
+    '--mesh-port',
+    `${office.meshPort}`,
+  );
   await expect(page.getByText(`This node has a new address: https://${office.host}.`)).toBeVisible();
-  await expect(page.getByRole('link', { name: 'Open the new address' })).toHaveAttribute('href', `https://${office.host}/ui/`);
+  await expect(page.getByRole('link', { name: 'Open the new address' })).toHaveAttribute(
+    'href',
+    `https://${office.host}/ui/`,
+  );
 });
 
 test('a phone shows the labels of sites with their names', async ({ page, sample: { office } }) => {

@@ -82,7 +82,10 @@ async function checkPages(page: Page, nodes: Nodes, needsAxe: (view: string) => 
     if (text.includes(MARKUP)) withMarkup.push(view);
     if (text.includes(LONG_TAG) || text.includes(LONG_USER)) withLongName.push(view);
     // A table that is too wide adapts in the next frame.
-    await expect.configure({ soft: true, timeout: 5_000 }).poll(() => buttonsOutOfView(page), view).toEqual([]);
+    await expect
+      .configure({ soft: true, timeout: 5_000 })
+      .poll(() => buttonsOutOfView(page), view)
+      .toEqual([]);
     if (needsAxe(view)) expect.soft(await violations(page), view).toEqual([]);
     await page.setViewportSize({ width: 360, height: 800 });
     expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), view).toBeLessThanOrEqual(360);

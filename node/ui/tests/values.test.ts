@@ -49,7 +49,9 @@ test('an error marks its field, and names it by its label', async ({ page, nodes
   await expectError(days, /^It must be from 1 second to 365 days/);
   await picture(page, 'settings');
   await limit.fill('0');
-  expect(await limit.evaluate((input: HTMLInputElement) => input.validationMessage)).toMatch(/above 0 and up to 1\sPiB/);
+  expect(await limit.evaluate((input: HTMLInputElement) => input.validationMessage)).toMatch(
+    /above 0 and up to 1\sPiB/,
+  );
 
   await open(page, site, '/mesh');
   await page.getByRole('button', { name: 'Invite a site' }).first().click();
@@ -111,11 +113,17 @@ test('fields take a pasted name, and a description comes back as it was typed', 
   await picture(page, 'search');
   await open(page, site, '/search?q=till:latest');
   await main.getByRole('link', { name: 'library/till:latest' }).click();
-  await main.getByRole('button', { name: /^Delete/ }).first().click();
+  await main
+    .getByRole('button', { name: /^Delete/ })
+    .first()
+    .click();
   await expect(dialog.getByRole('heading')).toContainText('library/till:latest');
 
   await open(page, site, '/security?tab=denied');
-  await main.getByRole('button', { name: /^Block/ }).first().click();
+  await main
+    .getByRole('button', { name: /^Block/ })
+    .first()
+    .click();
   await dialog.getByLabel('Digest').fill(short);
   await dialog.getByLabel('Reason').fill('leaks');
   await dialog.getByRole('button', { name: /^Block/ }).click();

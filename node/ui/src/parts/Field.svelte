@@ -29,7 +29,16 @@
         spellcheck="false"></textarea>
     {:else}
       {const list = $derived(suggestions && `${names.id}-list`)}
-      <input autocomplete="off" autocapitalize="off" spellcheck="false" {...input} {...names} {list} bind:value {@attach (element) => element.setCustomValidity(problem ?? '')} />
+      <input
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck="false"
+        {...input}
+        {...names}
+        {list}
+        bind:value
+        {@attach (element) => element.setCustomValidity(problem ?? '')}
+      />
       {#if suggestions}
         <datalist id={list}>
           {#each suggestions as text, index (index)}<option value={text}></option>{/each}

@@ -5,4 +5,6 @@
   let { text }: { text: string } = $props();
 </script>
 
-{#each withPlaces(text).split(/`([^`]+)`/) as part, index (index)}{#if index % 2}<code>{part}</code>{:else}{part}{/if}{/each}
+{#each withPlaces(text).split(/`([^`]+)`/) as part, index (index)}{#if index % 2}<code>
+      {part}
+    </code>{:else}{part}{/if}{/each}

@@ -25,5 +25,14 @@
   <Field label={access.name} hint={t.nameHint} required field="name" bind:value={form.name} />
   <Select label={t.access} hint={t.accessHint} options={optionsOf(t.levels)} bind:value={form.access} />
   {#if canBeLimited}<Field label={t.projects} hint={t.projectsHint} field="projects" bind:value={form.projects} />{/if}
-  <Field label={t.days} hint={t.daysHint} type="number" min={1} max={366} required field="expires_in" bind:value={form.days} />
+  <Field
+    label={t.days}
+    hint={t.daysHint}
+    type="number"
+    min={1}
+    max={366}
+    required
+    field="expires_in"
+    bind:value={form.days}
+  />
 </FormDialog>

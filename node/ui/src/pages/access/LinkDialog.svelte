@@ -44,7 +44,8 @@
       type="password"
       autocomplete="new-password"
       required
-      field="password" bind:value={form.password}
+      field="password"
+      bind:value={form.password}
     />
   {/if}
 </FormDialog>

@@ -40,7 +40,11 @@
       });
       return notify(t.saved);
     }
-    const wanted = { ...draft, entity_name: draft.entity_name.trim(), repository: await pathIn(project, draft.repository) };
+    const wanted = {
+      ...draft,
+      entity_name: draft.entity_name.trim(),
+      repository: await pathIn(project, draft.repository),
+    };
     await (isGrant ? addGrant : addMember)(project, wanted);
     notify(t.members.added(wanted.entity_name));
   }
@@ -68,7 +72,13 @@
       required
     />
   {/if}
-  {#if isGrant}<Field label={t.grants.repositories} hint={t.grants.hint} field="repository repositories" bind:value={draft.repository} required />{/if}
+  {#if isGrant}<Field
+      label={t.grants.repositories}
+      hint={t.grants.hint}
+      field="repository repositories"
+      bind:value={draft.repository}
+      required
+    />{/if}
   <Load from={roles}>
     {#snippet children(all)}
       <Select

@@ -38,12 +38,28 @@
     <p>{isOwn ? t.endsOwn : t.endsTheirs}</p>
     {#if isOwn}<Field
         label={t.current}
-        field="old" bind:value={draft.old}
+        field="old"
+        bind:value={draft.old}
         type="password"
         autocomplete="current-password"
         required
       />{/if}
-    <Field label={t.new} hint={t.rules} field="new" bind:value={draft.new} type="password" autocomplete="new-password" required />
-    <Field label={t.again} field="again" bind:value={draft.again} type="password" autocomplete="new-password" required />
+    <Field
+      label={t.new}
+      hint={t.rules}
+      field="new"
+      bind:value={draft.new}
+      type="password"
+      autocomplete="new-password"
+      required
+    />
+    <Field
+      label={t.again}
+      field="again"
+      bind:value={draft.again}
+      type="password"
+      autocomplete="new-password"
+      required
+    />
   </FormDialog>
 {/if}

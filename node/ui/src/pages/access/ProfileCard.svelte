@@ -37,7 +37,13 @@
       </dl>
     {:else}
       <Field label={t.users.fullName} required field="realname" bind:value={form.fields.realname} />
-      <Field label={t.users.email} type="email" required={!isBuiltIn(user)} field="email" bind:value={form.fields.email} />
+      <Field
+        label={t.users.email}
+        type="email"
+        required={!isBuiltIn(user)}
+        field="email"
+        bind:value={form.fields.email}
+      />
     {/if}
     <Field label={t.users.comment} field="comment" bind:value={form.fields.comment} />
   </Form>

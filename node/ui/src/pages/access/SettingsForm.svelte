@@ -74,7 +74,8 @@
           type="number"
           min="1"
           required
-          field="session_timeout" bind:value={get('session_timeout'), set('session_timeout')}
+          field="session_timeout"
+          bind:value={get('session_timeout'), set('session_timeout')}
         />
         <Field
           label={t.tokenMinutes}
@@ -82,7 +83,8 @@
           type="number"
           min="1"
           required
-          field="token_expiration" bind:value={get('token_expiration'), set('token_expiration')}
+          field="token_expiration"
+          bind:value={get('token_expiration'), set('token_expiration')}
         />
         <Field
           label={t.offlineDays}
@@ -91,7 +93,8 @@
           min="0"
           step="any"
           required
-          field="login_offline_seconds" bind:value={
+          field="login_offline_seconds"
+          bind:value={
             () => get('login_offline_seconds')() / DAY, (days) => set('login_offline_seconds')(Math.round(days * DAY))
           }
         />
@@ -99,7 +102,8 @@
           label={t.robotPrefix}
           hint={t.robotPrefixHint}
           required
-          field="robot_name_prefix" bind:value={get('robot_name_prefix'), set('robot_name_prefix')}
+          field="robot_name_prefix"
+          bind:value={get('robot_name_prefix'), set('robot_name_prefix')}
         />
         <Check
           label={t.selfRegistration}
@@ -112,7 +116,8 @@
         <Field
           label={t.networks}
           hint={t.networksHint}
-          field="webhook_allowed_networks" bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')}
+          field="webhook_allowed_networks"
+          bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')}
         />
       </Card>
     </div>
@@ -134,7 +139,12 @@
           hint={t.quotasHint}
           bind:checked={get('quota_per_project_enable'), set('quota_per_project_enable')}
         />
-        <Field label={t.retentionSchedule} hint={t.retentionScheduleHint} field="retention_schedule" bind:value={get('retention_schedule'), set('retention_schedule')} />
+        <Field
+          label={t.retentionSchedule}
+          hint={t.retentionScheduleHint}
+          field="retention_schedule"
+          bind:value={get('retention_schedule'), set('retention_schedule')}
+        />
       </Card>
       <Card title={t.audit}>
         <details>
@@ -144,7 +154,8 @@
         <Field
           label={t.syslog}
           hint={t.syslogHint}
-          field="audit_log_forward_endpoint" bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')}
+          field="audit_log_forward_endpoint"
+          bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')}
         />
       </Card>
       <Card title={t.maintenance}>

@@ -65,7 +65,8 @@
     <Field
       label={common.password}
       hint={t.password.rules}
-      field="password" bind:value={draft.password}
+      field="password"
+      bind:value={draft.password}
       type="password"
       autocomplete="new-password"
       required

@@ -51,7 +51,14 @@
   <Card>
     <Form submit={t.submit} action={check}>
       <div class="fields">
-        <Field label={t.image} hint={t.imageHint} field="image" bind:value={image} suggestions={repositories.data ?? []} required />
+        <Field
+          label={t.image}
+          hint={t.imageHint}
+          field="image"
+          bind:value={image}
+          suggestions={repositories.data ?? []}
+          required
+        />
         <NameField
           label={t.account}
           hint={t.accountHint}

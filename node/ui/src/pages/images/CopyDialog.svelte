@@ -36,12 +36,6 @@
 
 <FormDialog title={t.title} submit={t.submit} action={copy} {onclose}>
   <p>{t.text}</p>
-  <Field
-    label={t.repository}
-    hint={t.repositoryHint}
-    required
-    field="repository"
-    bind:value={target}
-  />
+  <Field label={t.repository} hint={t.repositoryHint} required field="repository" bind:value={target} />
   <Field label={t.tag} hint={t.tagHint} required maxlength={128} field="tag" bind:value={newTag} />
 </FormDialog>

@@ -35,7 +35,12 @@ function onlyCached(error: unknown): undefined {
 }
 
 /** `tag` is the one by which the user came to the artifact. */
-export function removeArtifact({ repository, isCache }: Place, { digest, tags }: Api['Artifact'], tag = tags.at(0)?.name, then?: () => void) {
+export function removeArtifact(
+  { repository, isCache }: Place,
+  { digest, tags }: Api['Artifact'],
+  tag = tags.at(0)?.name,
+  then?: () => void,
+) {
   const name = tag ? `${repository}:${tag}` : shortDigest(digest);
   const params = { path: artifactPath(repository, digest) };
   return attempt(async () => {

@@ -66,7 +66,13 @@
     {/if}
     <Form submit={isKey ? t.enrolSubmit : t.inviteSubmit} action={create} oncancel={onclose}>
       {#if isKey}<p>{t.enrolLead}</p>{/if}
-      <Field label={isKey ? t.keyName : t.siteName} hint={t.siteNameHint} field="name site" bind:value={form.name} required />
+      <Field
+        label={isKey ? t.keyName : t.siteName}
+        hint={t.siteNameHint}
+        field="name site"
+        bind:value={form.name}
+        required
+      />
       {#if !isKey}<Field label={t.httpsHost} hint={t.httpsHostHint} field="https" bind:value={form.host} />{/if}
       <Field label={t.region} hint={t.regionHint} field="region" bind:value={form.region} />
       <Field label={t.projects} hint={t.projectsHint} field="projects" bind:value={form.projects} />

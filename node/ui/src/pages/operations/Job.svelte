@@ -50,7 +50,10 @@
             <dd>{job.attempts}</dd>
             {#if job.retry_at}<dt>{t.nextAttempt}</dt>
               <dd><Time at={job.retry_at} /></dd>{/if}
-{#each describeParameters(job.parameters ?? {}, kind?.fields) as { name, label, text } (name)}<dt>{label}</dt><dd>{text}</dd>{/each}
+            {#each describeParameters(job.parameters ?? {}, kind?.fields) as { name, label, text } (name)}<dt>
+                {label}
+              </dt>
+              <dd>{text}</dd>{/each}
           </dl>
         </Card>
         {#if job.result != null}
@@ -61,7 +64,10 @@
         <Load from={log}>
           {#snippet children({ lines })}
             {#if lines.length}
-              <Code label={t.log} text={lines.map(({ at, text }) => `${clockTime(at)}  ${withPlaces(text)}`).join('\n')} />
+              <Code
+                label={t.log}
+                text={lines.map(({ at, text }) => `${clockTime(at)}  ${withPlaces(text)}`).join('\n')}
+              />
             {:else}<p class="muted">{t.emptyLog}</p>{/if}
           {/snippet}
         </Load>

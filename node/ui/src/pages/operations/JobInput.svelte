@@ -6,8 +6,11 @@
   import t from '@text/operations';
   import { there } from './site';
 
-  let { field, required, value = $bindable() }: { field: Api['JobField']; required: boolean; value: unknown } =
-    $props();
+  let {
+    field,
+    required,
+    value = $bindable(),
+  }: { field: Api['JobField']; required: boolean; value: unknown } = $props();
 
   const { name: key, input, label, hint } = $derived(field);
 
@@ -47,9 +50,24 @@
     <span class="muted small">{hint}</span>
   </fieldset>
 {:else if input === 'outside_rule'}
-  <Select {label} {hint} {required} field={key} options={[{ value: undefined, label: '' }, ...(known.data ?? [])]} bind:value />
+  <Select
+    {label}
+    {hint}
+    {required}
+    field={key}
+    options={[{ value: undefined, label: '' }, ...(known.data ?? [])]}
+    bind:value
+  />
 {:else if input === 'number'}
-  <Field {label} {hint} {required} field={key} type="number" min={0} bind:value={() => value as number, (typed) => (value = typed)} />
+  <Field
+    {label}
+    {hint}
+    {required}
+    field={key}
+    type="number"
+    min={0}
+    bind:value={() => value as number, (typed) => (value = typed)}
+  />
 {:else}
   <Field
     {label}

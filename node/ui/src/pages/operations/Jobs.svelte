@@ -38,7 +38,9 @@
             {/snippet}
             {#snippet row(job)}
               <td><a href={linkThere(`/jobs/${job.id}`)}>{job.id}</a></td>
-              <td><JobState {job} />{#if job.result_text}<div class="muted small">{job.result_text}</div>{/if}</td>
+              <td>
+                <JobState {job} />{#if job.result_text}<div class="muted small">{job.result_text}</div>{/if}
+              </td>
               <td>{!job.trigger || job.trigger === 'manual' ? job.started_by : t.triggers[job.trigger]}</td>
               <td><Time at={job.created} /></td>
               <td class="end">{job.ended && job.created ? duration((job.ended - job.created) / 1000) : common.none}</td>

@@ -38,46 +38,40 @@
   rows={schedules}
 >
   {#snippet row(schedule)}
-{const { kind, summary, when, parameters, fields, is_default, last_run, next_run, paused } = $derived(schedule)}
+    {const { kind, summary, when, parameters, fields, is_default, last_run, next_run, paused } = $derived(schedule)}
     <td>
       {kind}
       <div class="muted small">{summary}</div>
     </td>
     <td>
       {#if when === 'off'}<span class="muted">{t.off}</span>{:else}<code>{when}</code>{/if}
-      {#each describeParameters(parameters, fields) as { name, label, text } (name)}<div class="muted small">{label}: {text}</div>{/each}
+      {#each describeParameters(parameters, fields) as { name, label, text } (name)}<div class="muted small">
+          {label}: {text}
+        </div>{/each}
     </td>
     <td><Time at={last_run} /></td>
     <td>
       {#if paused}<Badge tone="warning">{t.paused}</Badge>{:else}<Time at={next_run} />{/if}
     </td>
     <td class="end">
-        <div class="row">
-          {#if !is_default}<button class="small" aria-label={t.resetKind(kind)} onclick={() => reset(kind)}>
-              {t.reset}
-            </button>{/if}
-          <button
-            class="small"
-            aria-label={`${paused ? t.resume : t.pause} ${kind}`}
-            onclick={() => steer(kind, paused ? 'resume' : 'pause')}
-          >
-            {paused ? t.resume : t.pause}
-          </button>
-          <button
-            class="small"
-            aria-label={t.editKind(kind)}
-            onclick={() => (form = { schedule, isNow: false })}
-          >
-            {common.edit}
-          </button>
-          <button
-            class="small"
-            aria-label={t.runKind(kind)}
-            onclick={() => (form = { schedule, isNow: true })}
-          >
-            {t.runNow}
-          </button>
-        </div>
+      <div class="row">
+        {#if !is_default}<button class="small" aria-label={t.resetKind(kind)} onclick={() => reset(kind)}>
+            {t.reset}
+          </button>{/if}
+        <button
+          class="small"
+          aria-label={`${paused ? t.resume : t.pause} ${kind}`}
+          onclick={() => steer(kind, paused ? 'resume' : 'pause')}
+        >
+          {paused ? t.resume : t.pause}
+        </button>
+        <button class="small" aria-label={t.editKind(kind)} onclick={() => (form = { schedule, isNow: false })}>
+          {common.edit}
+        </button>
+        <button class="small" aria-label={t.runKind(kind)} onclick={() => (form = { schedule, isNow: true })}>
+          {t.runNow}
+        </button>
+      </div>
     </td>
   {/snippet}
 </Table>

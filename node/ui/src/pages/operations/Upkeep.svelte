@@ -55,7 +55,13 @@
     const task = { kind: 'backup', name: t.backup.name, lead: t.backup.lead };
     if (!backup) return { ...task, notRun: common.unknown };
     const { succeeded, failed, error } = backup;
-    if (error == null) return { ...task, ended: succeeded, notRun: common.never, outcome: succeeded ? [true, t.backup.complete] : undefined };
+    if (error == null)
+      return {
+        ...task,
+        ended: succeeded,
+        notRun: common.never,
+        outcome: succeeded ? [true, t.backup.complete] : undefined,
+      };
     const earlier = succeeded ? { ended: succeeded, text: t.backup.lastComplete } : undefined;
     return { ...task, ended: failed, notRun: common.unknown, outcome: [false, t.backup.failed(error)], earlier };
   }
@@ -125,8 +131,10 @@
         <div class="row">
           {#if kind === 'gc'}<button class="small" onclick={() => attempt(dryRun)}>{t.gcPreview}</button>{/if}
           {#if schedule && !(kind === 'backup' && hasNoDestination)}
-          <button class="small" aria-label={t.editKind(name)} onclick={() => (form = { schedule, isNow: false })}>{t.schedule}</button>
-          <button class="small" aria-label={t.runKind(name)} onclick={() => run(schedule)}>{t.runNow}</button>
+            <button class="small" aria-label={t.editKind(name)} onclick={() => (form = { schedule, isNow: false })}>
+              {t.schedule}
+            </button>
+            <button class="small" aria-label={t.runKind(name)} onclick={() => run(schedule)}>{t.runNow}</button>
           {/if}
         </div>
       </td>

@@ -48,7 +48,13 @@
 <Card title={t.cache}>
   <Form submit={t.saveCache} action={save}>
     {#if session.isAdmin}
-      <Field label={t.upstreams} hint={t.upstreamsHint} required field="registries" bind:value={form.fields.upstreams} />
+      <Field
+        label={t.upstreams}
+        hint={t.upstreamsHint}
+        required
+        field="registries"
+        bind:value={form.fields.upstreams}
+      />
     {/if}
     <Select
       label={t.freshness}
@@ -60,7 +66,12 @@
     {/if}
     {#each KEYS as key (key)}
       {const isRegex = $derived(key === 'proxy_cache_filter_pattern' && saved.proxy_cache_filter_kind === 'regex')}
-      <Field label={t.fields[key][0]} hint={isRegex ? t.regexHint : t.fields[key][1]} field={key} bind:value={texts.fields[key]} />
+      <Field
+        label={t.fields[key][0]}
+        hint={isRegex ? t.regexHint : t.fields[key][1]}
+        field={key}
+        bind:value={texts.fields[key]}
+      />
     {/each}
     <Check label={t.keepDeleted} bind:checked={form.fields.keepsDeleted} />
   </Form>

@@ -97,7 +97,8 @@
             min={1}
             max={8}
             required
-            field="copies" bind:value={form.fields.copies}
+            field="copies"
+            bind:value={form.fields.copies}
           />
           <Field
             label={t.settings.regions}
@@ -106,13 +107,15 @@
             min={1}
             max={8}
             required
-            field="regions" bind:value={form.fields.regions}
+            field="regions"
+            bind:value={form.fields.regions}
           />
           <Field
             label={t.settings.tagHome}
             hint={t.settings.tagHomeHint}
             suggestions={sites}
-            field="tag_home" bind:value={form.fields.home}
+            field="tag_home"
+            bind:value={form.fields.home}
           />
         {/if}
       </Form>

@@ -78,14 +78,16 @@
     hint={t.secretHint}
     type="password"
     autocomplete="new-password"
-    field="auth_header" bind:value={secrets.auth_header}
+    field="auth_header"
+    bind:value={secrets.auth_header}
   />
   <Field
     label={t.signingSecret}
     hint={t.signingHint}
     type="password"
     autocomplete="new-password"
-    field="signing_secret" bind:value={secrets.signing_secret}
+    field="signing_secret"
+    bind:value={secrets.signing_secret}
   />
   <Field label={t.description} maxlength={1024} field="description" bind:value={draft.description} />
   <Field label={t.site} hint={t.siteHint} maxlength={128} field="site" bind:value={draft.site} />

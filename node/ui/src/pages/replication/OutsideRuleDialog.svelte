@@ -65,9 +65,19 @@
   <Field label={t.tags} hint={t.tagsHint} field="tags" bind:value={form.tags} />
   <Field label={t.versions} hint={t.versionsHint} field="versions" bind:value={form.versions} />
   <Field label={t.newest} type="number" min={0} field="newest" bind:value={form.newest} />
-  {#if form.direction === 'from'}<Field label={t.platforms} hint={t.platformsHint} field="platforms" bind:value={form.platforms} />{/if}
+  {#if form.direction === 'from'}<Field
+      label={t.platforms}
+      hint={t.platformsHint}
+      field="platforms"
+      bind:value={form.platforms}
+    />{/if}
   <Field label={t.namespace} hint={t.namespaceHint} field="dest_namespace" bind:value={form.dest_namespace} />
-  {#if form.dest_namespace}<Field label={t.flatten} hint={t.flattenHint} field="flatten" bind:value={form.flatten} />{/if}
+  {#if form.dest_namespace}<Field
+      label={t.flatten}
+      hint={t.flattenHint}
+      field="flatten"
+      bind:value={form.flatten}
+    />{/if}
   <Field label={t.when} hint={t.whenHint} suggestions={['manual', 'event']} field="when" bind:value={form.when} />
   <Field label={t.speed} type="number" min={0} field="speed" bind:value={form.speed} />
   <Check label={t.overrides} bind:checked={form.override} />

@@ -107,7 +107,15 @@
 
 {#snippet images()}
   <div class="pairs">
-    <Field label={words.name} hint={words.nameHint} required autofocus maxlength={64} field="name" bind:value={form.name} />
+    <Field
+      label={words.name}
+      hint={words.nameHint}
+      required
+      autofocus
+      maxlength={64}
+      field="name"
+      bind:value={form.name}
+    />
     <Load from={projects}>
       {#snippet children(all)}
         <Select

@@ -21,6 +21,16 @@
 </script>
 
 <Form submit={t.saveDatabase} action={save}>
-  <Field label={t.databaseField} hint={t.databaseHint} field="scanner_database" bind:value={form.fields.scanner_database} />
-  <Field label={t.javaField} hint={t.javaHint} field="scanner_java_database" bind:value={form.fields.scanner_java_database} />
+  <Field
+    label={t.databaseField}
+    hint={t.databaseHint}
+    field="scanner_database"
+    bind:value={form.fields.scanner_database}
+  />
+  <Field
+    label={t.javaField}
+    hint={t.javaHint}
+    field="scanner_java_database"
+    bind:value={form.fields.scanner_java_database}
+  />
 </Form>

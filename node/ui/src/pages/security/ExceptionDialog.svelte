@@ -62,7 +62,19 @@
     <Field label={t.cve} hint={t.cveHint} required maxlength={64} field="cve" bind:value={form.cve} />
     <Field label={t.package} hint={t.optional} maxlength={256} field="package" bind:value={form.package} />
   {/if}
-  <Field label={t.repository} hint={t.repositoryHint} required field="repository repositories" bind:value={form.repository} />
-  <Field label={t.digest} hint={isFinding ? t.digestHint : undefined} required={!isFinding} field="digest" bind:value={form.digest} />
+  <Field
+    label={t.repository}
+    hint={t.repositoryHint}
+    required
+    field="repository repositories"
+    bind:value={form.repository}
+  />
+  <Field
+    label={t.digest}
+    hint={isFinding ? t.digestHint : undefined}
+    required={!isFinding}
+    field="digest"
+    bind:value={form.digest}
+  />
   {#if session.isAdmin}<Check label={t.floor} bind:checked={form.floor} />{/if}
 </FormDialog>

@@ -16,6 +16,8 @@
   {hasImage ? t.replaces(pending.tag) : t.waits(pending.tag)}
   {reasons.join(' ') || t.passes}
   {#snippet action()}
-    {#if pending.digest}<a class="button small" href={artifactLink(pending.repository, pending.digest)}>{t.openImage}</a>{/if}
+    {#if pending.digest}<a class="button small" href={artifactLink(pending.repository, pending.digest)}>
+        {t.openImage}
+      </a>{/if}
   {/snippet}
 </Notice>

@@ -76,6 +76,12 @@
 {#if draft}
   <FormDialog title={t.change} submit={common.save} action={() => save(draft!)} onclose={() => (draft = undefined)}>
     <Select label={t.schedule} options={optionsOf(t.types)} bind:value={draft.type} />
-    {#if draft.type === 'Custom'}<Field label={t.cron} hint={t.cronHint} required field="cron" bind:value={draft.cron} />{/if}
+    {#if draft.type === 'Custom'}<Field
+        label={t.cron}
+        hint={t.cronHint}
+        required
+        field="cron"
+        bind:value={draft.cron}
+      />{/if}
   </FormDialog>
 {/if}

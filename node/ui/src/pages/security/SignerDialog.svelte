@@ -51,7 +51,14 @@
   {:else if kind === 'x509'}
     <Field label={t.subject} hint={t.subjectHint} field="identity" bind:value={form.identity} />
   {/if}
-  <Field label={material} hint={materialHint} rows={5} required={kind !== 'sigstore'} field="material" bind:value={form.material} />
+  <Field
+    label={material}
+    hint={materialHint}
+    rows={5}
+    required={kind !== 'sigstore'}
+    field="material"
+    bind:value={form.material}
+  />
   <fieldset class="stack tight">
     <legend>{t.purpose}</legend>
     {#each optionsOf(t.purposes) as { value, label } (value)}

@@ -97,14 +97,20 @@
   <Field label={t.name} field="name" bind:value={form.name} required />
   <Field label={t.address} hint={t.addressHint} field="url" bind:value={form.url} required />
   <Field label={t.description} field="description" bind:value={form.description} />
-  <Field label={t.login} hint={t.loginHint(site || session.info?.site || '')} field="access_key" bind:value={login.name} />
+  <Field
+    label={t.login}
+    hint={t.loginHint(site || session.info?.site || '')}
+    field="access_key"
+    bind:value={login.name}
+  />
   {#if login.name}
     <Field
       label={t.secret}
       hint={old?.credential ? t.secretKept : undefined}
       type="password"
       autocomplete="new-password"
-      field="access_secret" bind:value={login.secret}
+      field="access_secret"
+      bind:value={login.secret}
     />
   {/if}
   <Check label={t.mirror} hint={t.mirrorHint} bind:checked={form.public} />
@@ -118,9 +124,27 @@
           options={(kinds.data ?? [type]).map((value) => ({ value, label: value }))}
           bind:value={type}
         />{/if}
-      <Field label={t.connections} hint={t.zeroHint} type="number" min="0" field="max_connections" bind:value={form.max_connections} />
-      <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" field="requests_per_minute" bind:value={form.requests_per_minute} />
-      <QuotaField label={t.perSecond} units={['KiB', 'MiB', 'GiB']} bind:limit={() => form.bytes_per_second || -1, (limit) => (form.bytes_per_second = Math.max(limit, 0))} />
+      <Field
+        label={t.connections}
+        hint={t.zeroHint}
+        type="number"
+        min="0"
+        field="max_connections"
+        bind:value={form.max_connections}
+      />
+      <Field
+        label={t.perMinute}
+        hint={t.zeroHint}
+        type="number"
+        min="0"
+        field="requests_per_minute"
+        bind:value={form.requests_per_minute}
+      />
+      <QuotaField
+        label={t.perSecond}
+        units={['KiB', 'MiB', 'GiB']}
+        bind:limit={() => form.bytes_per_second || -1, (limit) => (form.bytes_per_second = Math.max(limit, 0))}
+      />
       <Field label={t.mirrorOf} hint={t.mirrorOfHint} field="mirror_of" bind:value={form.mirror_of} />
       <Field label={t.realms} field="realms" bind:value={form.realms} />
       <Field label={t.certificates} rows={3} field="ca_certificate certificates" bind:value={form.ca_certificate} />

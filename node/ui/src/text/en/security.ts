@@ -257,7 +257,8 @@ export default {
     waitsFor: 'Reason',
     passes: 'It passes now, and is about to appear.',
     waits: (tag: string) => `The tag ${tag} was pushed, and waits until its image passes the gates.`,
-    replaces: (tag: string) => `A newer push of ${tag} waits until its image passes the gates. Until then, the tag names the image below.`,
+    replaces: (tag: string) =>
+      `A newer push of ${tag} waits until its image passes the gates. Until then, the tag names the image below.`,
     openImage: 'Open the waiting image',
     drop: 'Discard',
     dropNamed: (name: string) => `Discard ${name}`,

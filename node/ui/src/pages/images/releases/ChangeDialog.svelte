@@ -73,7 +73,8 @@
         hint={t.versionHint}
         required
         suggestions={tags.filter((other) => other !== tag)}
-        field="to" bind:value={form.to}
+        field="to"
+        bind:value={form.to}
       />
       {#if maySelectSites}<Check label={t.onlySome} bind:checked={form.onlySome} />{/if}
       {#if form.onlySome && !session.isAdmin}

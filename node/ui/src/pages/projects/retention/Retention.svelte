@@ -27,11 +27,15 @@
   let runs = $state(0);
 </script>
 
-<Load from={found}>{#snippet children()}{#if defaults}<DefaultRules {defaults} />{/if}{/snippet}</Load>
+<Load from={found}>
+  {#snippet children()}{#if defaults}<DefaultRules {defaults} />{/if}{/snippet}
+</Load>
 <TagRules kind="retention" project={project.name} {may} onload={(text) => (rules.retention = text)} />
 {#if policy}
   <!-- A dry run of earlier rules, or from before a run, would mislead. -->
-  {#key rules.retention + rules.immutable + JSON.stringify(defaults?.rules) + runs}<RetentionDryRun project={project.name} />{/key}
+  {#key rules.retention + rules.immutable + JSON.stringify(defaults?.rules) + runs}<RetentionDryRun
+      project={project.name}
+    />{/key}
   <RetentionRuns {project} {policy} {may} defaultSchedule={defaults?.schedule} onstarted={() => runs++} />
 {/if}
 {#if may('immutable-tag', 'list')}<TagRules

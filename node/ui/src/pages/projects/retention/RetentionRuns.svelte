@@ -3,7 +3,19 @@
   import { api, paged, type Api } from '@/api/client';
   import { confirm } from '@/frame/feedback.svelte';
   import type { May } from '@/frame/rights.svelte';
-  import { Badge, Card, Empty, Field, FormDialog, Notice, PagedTable, Status, Time, type PageQuery, type Tone } from '@/parts';
+  import {
+    Badge,
+    Card,
+    Empty,
+    Field,
+    FormDialog,
+    Notice,
+    PagedTable,
+    Status,
+    Time,
+    type PageQuery,
+    type Tone,
+  } from '@/parts';
   import common from '@text/frame';
   import words from '@text/retention';
   import { entry } from '../../images/json';

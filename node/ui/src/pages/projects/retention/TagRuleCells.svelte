@@ -12,15 +12,15 @@
   {#if excluded.length}<div class="muted small">{t.except(excluded)}</div>{/if}
 {/snippet}
 
-          <td>
-            {rule.name}
-            {#if rule.disabled}<Badge>{t.disabled}</Badge>{/if}
-          </td>
-          <td>{@render patterns(rule.repositories, rule.except_repositories)}</td>
-          <td>
-            {@render patterns(rule.tags, rule.except_tags)}
-            {#if rule.versions}<div class="muted small">{t.inVersions(rule.versions)}</div>{/if}
-            {#if rule.untagged}<div class="muted small">{t.andUntagged}</div>{/if}
-            {#if rule.labels?.length}<div class="muted small">{t.withLabels(rule.labels)}</div>{/if}
-          </td>
-          {#if showsLimit}<td>{rule.keeps}</td>{/if}
+<td>
+  {rule.name}
+  {#if rule.disabled}<Badge>{t.disabled}</Badge>{/if}
+</td>
+<td>{@render patterns(rule.repositories, rule.except_repositories)}</td>
+<td>
+  {@render patterns(rule.tags, rule.except_tags)}
+  {#if rule.versions}<div class="muted small">{t.inVersions(rule.versions)}</div>{/if}
+  {#if rule.untagged}<div class="muted small">{t.andUntagged}</div>{/if}
+  {#if rule.labels?.length}<div class="muted small">{t.withLabels(rule.labels)}</div>{/if}
+</td>
+{#if showsLimit}<td>{rule.keeps}</td>{/if}

@@ -75,7 +75,13 @@
     {#if COUNTS.some((limit) => limit === form.limit)}
       <Field label={t.count} type="number" required min={1} field="newest last_pulled" bind:value={form.count} />
     {:else if PERIODS.some((limit) => limit === form.limit)}
-      <Field label={t.period} hint={t.periodHint} required field="pushed_within pulled_within" bind:value={form.period} />
+      <Field
+        label={t.period}
+        hint={t.periodHint}
+        required
+        field="pushed_within pulled_within"
+        bind:value={form.period}
+      />
     {/if}
   {/if}
   <Field label={t.repositories} hint={t.repositoriesHint} field="repositories" bind:value={form.repositories} />

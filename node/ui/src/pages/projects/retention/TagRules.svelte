@@ -58,7 +58,7 @@
         key={({ id }) => id}
       >
         {#snippet row(rule)}
-<TagRuleCells {rule} showsLimit={kind !== 'immutable'} />
+          <TagRuleCells {rule} showsLimit={kind !== 'immutable'} />
           <td class="end">
             <div class="row">
               {#if mayChange('update')}

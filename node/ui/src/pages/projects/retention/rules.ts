@@ -27,7 +27,9 @@ const defaultRule = (id: number) => ({ path: { default_retention_rule_id: String
 
 export function saveRule(kind: RuleKind, project: string, id: number | undefined, body: Api['RetentionRuleReq']) {
   if (kind === 'defaults') {
-    return id === undefined ? api.POST(DEFAULTS, { body }) : api.PUT(`${DEFAULTS}/{default_retention_rule_id}`, { params: defaultRule(id), body });
+    return id === undefined
+      ? api.POST(DEFAULTS, { body })
+      : api.PUT(`${DEFAULTS}/{default_retention_rule_id}`, { params: defaultRule(id), body });
   }
   const { path } = projectPath(project);
   if (id === undefined) return api.POST(kind === 'retention' ? RETENTION : IMMUTABLE, { params: { path }, body });
