@@ -169,5 +169,7 @@ test('forms about accounts and blocks say what they do, and do no more', async (
 
   // A default quota is for later projects.
   await site.api('PUT', '/configurations', { storage_per_project: 1 });
+  // An administrator accepts another account's project before pushing into it.
+  await site.api('PUT', '/projects/own', { metadata: { public: 'false' } });
   await pushImage(site, 'own/app:1');
 });

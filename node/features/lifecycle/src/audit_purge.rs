@@ -105,10 +105,7 @@ impl JobKind for AuditPurgeJob {
         );
         vec![
             age.required().with_warning("Removed entries can't be restored."),
-            JobField {
-                choices: Operation::ALL.map(|operation| operation.name().to_owned()).into(),
-                ..operations
-            },
+            JobField { choices: Operation::ALL.map(|operation| operation.name().to_owned()).into(), ..operations },
             JobField::new(
                 "include_event_types",
                 JobInput::Text,

@@ -126,8 +126,4 @@
     max-width: 52rem;
     overflow-wrap: anywhere;
   }
-  code {
-    display: block;
-    font-size: 0.75rem;
-  }
 </style>
