@@ -112,7 +112,7 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
         ("--from there --schedule event", "use a schedule"),
         ("--to there --tag {a", "not closed"),
         ("--to there --schedule sometimes", "six cron fields"),
-        ("--to there --namespace Shop", "dest_namespace"),
+        ("--to there --namespace Shop", "--namespace must be"),
         ("--to there --runs-at moon", "no site"),
     ] {
         let words: Vec<_> = ["replication", "rule", "create", "bad"].into_iter().chain(flags.split(' ')).collect();
