@@ -91,12 +91,12 @@ test('fields take a pasted name, and a description comes back as it was typed', 
   await expect(site.api('POST', '/mesh/projects/library/grants', grant)).rejects.toThrow(/without the project/);
 
   await open(page, site, '/images/library/till?tab=compare');
-  await main.getByLabel('From').fill(short);
-  await main.getByLabel('To', { exact: true }).fill('library/other:1');
+  await main.getByLabel('From tag').fill(short);
+  await main.getByLabel('To tag').fill('library/other:1');
   await press(main, 'Compare');
-  await expectError(main.getByLabel('To', { exact: true }), /a tag or a digest of library\/till/);
+  await expectError(main.getByLabel('To tag'), /a tag or a digest of library\/till/);
   await picture(page, 'compare');
-  await main.getByLabel('To', { exact: true }).fill(`${site.host}/library/till:11.4`);
+  await main.getByLabel('To tag').fill(`${site.host}/library/till:11.4`);
   await press(main, 'Compare');
   await expect(page).toHaveURL(new RegExp(`a=${short}&b=11.4`));
   await expect(main.getByRole('table').first()).toBeVisible();
